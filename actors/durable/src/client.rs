@@ -17,7 +17,7 @@ use crate::inbox::Inbox;
 use crate::json;
 use crate::limits;
 use crate::probe::{Safeguard, Step};
-use crate::request::{ACTOR_IS_FULL, Caller, NODE_IS_FULL, Outcome, Request, margin};
+use crate::request::{ACTOR_IS_FULL, Caller, NODE_IS_FULL, Outcome, Request, Scope, margin};
 use crate::shared::Shared;
 use crate::store::shard_of;
 
@@ -85,6 +85,25 @@ impl Client {
             return Box::pin(self.join(&tell, until)).await.unwrap_or(result);
         }
         result
+    }
+
+    /// Has the holder delete rows of an actor, and returns the number of the messages among them.
+    pub(crate) async fn erase(
+        &self,
+        key: &str,
+        scope: Scope,
+        within: Duration,
+    ) -> Result<u64, DurableError> {
+        self.shared.queues().map_err(|why| Unavailable(why.to_string()))?;
+        let draft = Draft { key, id: None, message: Ok(scope.message()), is_tell: false };
+        let request = self.request(draft).map_err(Invalid)?;
+        match self.retry(&request, within.min(FAR_OFF)).await {
+            Ok(count) => count.parse().map_err(|_| Unknown(format!("{count} is no number"))),
+            Err(DurableError::Undecodable(_)) => Err(Unavailable(
+                "the actor's node is too old to cancel or purge: finish the upgrade first".into(),
+            )),
+            Err(why) => Err(why),
+        }
     }
 
     fn request(&self, Draft { key, id, message, is_tell }: Draft<'_>) -> Result<Request, String> {

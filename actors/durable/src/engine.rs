@@ -9,6 +9,7 @@ mod batch;
 mod cache;
 mod calls;
 mod ending;
+mod erasure;
 mod locks;
 mod order;
 mod rate;
@@ -31,6 +32,7 @@ use self::cache::Cache;
 use self::calls::Flight;
 pub(crate) use self::calls::{Call, Reply};
 pub(crate) use self::ending::{Change, Effects, Ending};
+use self::erasure::Erasure;
 pub(crate) use self::rate::RESERVED_WAIT_MAX;
 use self::rate::Rate;
 use self::shard::Shard;
@@ -110,6 +112,7 @@ pub(crate) struct Engine {
     ready: Ready,
     rate: Option<Rate>,
     suspects: Suspects,
+    erasures: VecDeque<Erasure>,
     isolation: Arc<Isolation>,
     /// True if the last read has come from the store's queues.
     has_queues: bool,
@@ -159,6 +162,7 @@ impl Engine {
             shards: std::array::from_fn(|_| Shard::default()),
             ready: Ready::default(),
             suspects: Suspects::default(),
+            erasures: VecDeque::new(),
             isolation,
             has_queues: false,
             wants_pauses: false,

@@ -12,7 +12,7 @@ use umbel_derive::DebugAsDisplay;
 use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::limits::duration;
-use crate::store::{EventRow, LIST_BYTES, SHARDS, Store, StoreError};
+use crate::store::{EventRow, LIST_BYTES, SHARDS, Store, StoreError, shards};
 
 /// Maximum number of events of one shard on a page.
 const SHARD_EVENTS_MAX: usize = 64;
@@ -42,7 +42,7 @@ pub struct Event {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Page {
-    /// The events. The list is empty if the reader has seen all, or if the rest has expired.
+    /// The events. The list is empty if the reader has seen all, or if the rest has expired or was purged.
     pub events: Vec<Event>,
     /// The cursor after them.
     pub next: Cursor,
@@ -104,19 +104,25 @@ impl Cursor {
         let is_cut = rows.events.iter().map(|it| it.json.len()).sum::<usize>() >= LIST_BYTES;
         let mut page = Page { events: Vec::new(), next: self.clone(), missed: 0, has_more: false };
         let mut room = [share(events, &rows.events); SHARDS];
+        let mut gaps = Vec::new();
         for EventRow { shard, number, key, at, json } in rows.events {
             let Some(left) = room[usize::from(shard)].checked_sub(1) else { continue };
             room[usize::from(shard)] = left;
             let seen = std::mem::replace(&mut page.next.0[usize::from(shard)], number);
-            page.missed += number.saturating_sub(seen + 1);
+            gaps.push((shard, seen, number.saturating_sub(1)));
             page.events.push(Event { key, at: UNIX_EPOCH + duration(at), json });
         }
-        for ((next, seen), head) in page.next.0.iter_mut().zip(*self.0).zip(rows.heads) {
+        for ((next, shard), head) in page.next.0.iter_mut().zip(shards()).zip(rows.heads) {
             // A shard without a row in a whole list has lost all its new events.
-            if *next == seen && !is_cut {
-                page.missed += head - std::mem::replace(next, head);
+            if *next == self.0[usize::from(shard)] && !is_cut {
+                gaps.push((shard, std::mem::replace(next, head), head));
             }
             page.has_more |= *next < head;
+        }
+        gaps.retain(|(_, after, last)| after < last);
+        page.missed = gaps.iter().map(|(_, after, last)| last - after).sum();
+        if let Some(queues) = store.queues().filter(|_| page.missed > 0) {
+            page.missed = page.missed.saturating_sub(queues.purged(kind, &gaps).await?);
         }
         Ok(page)
     }

@@ -45,6 +45,7 @@ mod home;
 mod host;
 mod ids;
 mod inbox;
+mod inspection;
 mod isolation;
 mod json;
 mod limits;
@@ -82,6 +83,7 @@ pub use self::durable::{Durable, Failure};
 pub use self::durables::Durables;
 pub use self::events::{Cursor, Event, EventsError, Page};
 pub use self::home::{Home, StartError};
+pub use self::inspection::{Inspection, StoredMessage};
 pub use self::limits::{
     KEY_BYTES_MAX, REQUEST_DEADLINE, TURN_BYTES_MAX, TURN_ITEMS_MAX, VALUE_BYTES_MAX,
 };
@@ -99,5 +101,7 @@ pub mod __private {
     pub use crate::limits::reason;
     pub use crate::probe::{Cause, Probe, Safeguard, Step};
     pub use crate::request::{Caller, Outcome, Request};
-    pub use crate::store::queues::{ALL_KEYS, Heads, NewError, POSTPONED, Queues, Share};
+    pub use crate::store::queues::{
+        ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, POSTPONED, Part, Queues, Share,
+    };
 }

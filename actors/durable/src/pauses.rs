@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::limits;
-use crate::store::queues::{ALL_KEYS, Queues};
+use crate::store::queues::ALL_KEYS;
 use crate::store::{StoreError, shard_of, shards};
 
 /// Maximum number of pauses on a page.
@@ -30,7 +30,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns the error of the store. A [`Store`](crate::Store) of your own has no pauses.
     pub async fn pause(&self, keys: Keys<'_>) -> Result<(), StoreError> {
-        self.queues()?.pause(A::KIND, &keys.stored()?).await?;
+        self.client.shared.queues()?.pause(A::KIND, &keys.stored()?).await?;
         self.hint(keys);
         Ok(())
     }
@@ -40,7 +40,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns the error of the store.
     pub async fn resume(&self, keys: Keys<'_>) -> Result<(), StoreError> {
-        self.queues()?.resume(A::KIND, &keys.stored()?).await?;
+        self.client.shared.queues()?.resume(A::KIND, &keys.stored()?).await?;
         self.hint(keys);
         Ok(())
     }
@@ -50,12 +50,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns the error of the store.
     pub async fn paused(&self, after: Option<&str>) -> Result<Vec<Arc<str>>, StoreError> {
-        self.queues()?.paused(A::KIND, after, PAGE).await
-    }
-
-    fn queues(&self) -> Result<&dyn Queues, StoreError> {
-        let why = "a pause needs `MemoryStore`, or a `SqlStore` whose migration has finished";
-        self.client.shared.store.queues().ok_or_else(|| StoreError::Unavailable(why.into()))
+        self.client.shared.queues()?.paused(A::KIND, after, PAGE).await
     }
 
     fn hint(&self, keys: Keys<'_>) {
@@ -68,7 +63,7 @@ impl<A: Durable> Actors<A> {
 }
 
 impl Keys<'_> {
-    fn stored(self) -> Result<Arc<str>, StoreError> {
+    pub(crate) fn stored(self) -> Result<Arc<str>, StoreError> {
         match self {
             Self::One(key) => limits::name("key", key).map_err(StoreError::Rejected),
             Self::All => Ok(ALL_KEYS.into()),

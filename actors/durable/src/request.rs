@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use umbel_actors::Reply;
 
 use crate::DurableError;
+use crate::rows::Which;
 
 pub(crate) const BEHIND_TELLS: &str = "the actor was busy until the deadline, and an ask follows the earlier \
                                        tells of its caller: give it more time, or ask from another task";
@@ -47,6 +48,13 @@ pub(crate) struct Position {
     pub(crate) token: u64,
 }
 
+/// The rows of an actor that an ask deletes. Its message is no JSON, so an older holder refuses it as undecodable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Mail(Which),
+    Actor,
+}
+
 /// The way back to the caller of a request. If it is dropped without an answer, the outcome is unknown.
 #[non_exhaustive]
 pub enum Caller {
@@ -77,6 +85,24 @@ impl Request {
     pub(crate) fn as_tell(&self) -> Option<Self> {
         let (id, digest) = self.once.clone().filter(|_| !self.is_tell)?;
         Some(Self { is_tell: true, once: Some((id, digest ^ 1)), ..self.clone() })
+    }
+}
+
+impl Scope {
+    pub(crate) fn of(message: &str) -> Option<Self> {
+        Some(match message.strip_prefix('!')? {
+            "purge" => Self::Actor,
+            "cancel" => Self::Mail(Which::All),
+            other => Self::Mail(Which::One(other.strip_prefix("cancel ")?.parse().ok()?)),
+        })
+    }
+
+    pub(crate) fn message(self) -> Arc<str> {
+        match self {
+            Self::Actor => "!purge".into(),
+            Self::Mail(Which::All) => "!cancel".into(),
+            Self::Mail(Which::One(id)) => format!("!cancel {id}").into(),
+        }
     }
 }
 

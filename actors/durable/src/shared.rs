@@ -13,7 +13,8 @@ use crate::home::Cluster;
 use crate::inbox::Inbox;
 use crate::isolation::Isolation;
 use crate::probe::Probe;
-use crate::store::{SHARDS, Store};
+use crate::store::queues::Queues;
+use crate::store::{SHARDS, Store, StoreError};
 
 pub(crate) struct Shared {
     pub(crate) system: System,
@@ -55,6 +56,16 @@ impl Shared {
     /// Returns the inbox of a kind. It has no shard unless this node runs the kind.
     pub(crate) fn inbox(&self, kind: &'static str) -> Arc<Inbox> {
         self.inboxes.lock().entry(kind).or_insert_with(|| Inbox::new().into()).clone()
+    }
+
+    /// Returns the kinds that this node runs or calls.
+    pub(crate) fn kinds(&self) -> Vec<&'static str> {
+        self.inboxes.lock().keys().copied().collect()
+    }
+
+    pub(crate) fn queues(&self) -> Result<&dyn Queues, StoreError> {
+        let why = "this call needs `MemoryStore`, or a `SqlStore` whose migration has finished";
+        self.store.queues().ok_or_else(|| StoreError::Unavailable(why.into()))
     }
 
     pub(crate) fn hint(&self, kind: &'static str, shard: u8) {

@@ -3,7 +3,7 @@
 mod lag;
 mod view;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,13 +15,17 @@ use umbel_actors::System;
 use crate::health::Health;
 use crate::limits::millis;
 use crate::shared::Shared;
-use crate::store::{StoreError, Stored, shards};
+use crate::store::{Backlog, StoreError, Stored, shards};
 
 const FIRST_AFTER: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The time after which a survey or a listing counts as unanswered.
 const READ_WITHIN: Duration = Duration::from_secs(10);
+
+/// Maximum number of kinds whose pauses a survey reads, and of the pauses of each.
+const KINDS_MAX: usize = 100;
+const PAUSES_MAX: usize = 20;
 
 /// The value of each gauge, by its name and its labels.
 type Gauges = BTreeMap<(&'static str, Vec<(&'static str, String)>), f64>;
@@ -44,8 +48,11 @@ async fn run(system: System, health: Arc<Health>, shared: Weak<Shared>) {
             let Some(shared) = shared.upgrade().filter(|_| !system.is_stopping()) else { return };
             let (began, wall) = (Instant::now(), millis(system.clock().now()));
             let store = &*shared.store;
-            let survey =
-                async { Ok((store.survey(wall).await?, lag::measure(store, wall).await?)) };
+            let survey = async {
+                let backlogs = store.survey(wall).await?;
+                let pauses = pauses(&shared, &backlogs).await?;
+                Ok((backlogs, lag::measure(store, wall).await?, pauses))
+            };
             let result = bounded(READ_WITHIN, Box::pin(survey)).await;
             health.conditions.lock().surveyed(began, wall, result.map_err(|it| it.to_string()));
             (pause, exported) = (INTERVAL, export(&read(&shared), &exported));
@@ -56,6 +63,22 @@ async fn run(system: System, health: Arc<Health>, shared: Weak<Shared>) {
         () = system.stopped() => {}
         () = surveys => {}
     }
+}
+
+/// Returns the first paused keys of the kinds that have mail or that this node knows, each with its kind.
+async fn pauses(
+    shared: &Shared,
+    backlogs: &[Backlog],
+) -> Result<Vec<(String, Arc<str>)>, StoreError> {
+    let Some(queues) = shared.store.queues() else { return Ok(Vec::new()) };
+    let mut kinds: BTreeSet<&str> = shared.kinds().into_iter().collect();
+    kinds.extend(backlogs.iter().map(|it| it.kind.as_str()));
+    let mut pauses = Vec::new();
+    for kind in kinds.into_iter().take(KINDS_MAX) {
+        let keys = queues.paused(kind, None, PAUSES_MAX).await?;
+        pauses.extend(keys.into_iter().map(|key| (kind.to_owned(), key)));
+    }
+    Ok(pauses)
 }
 
 /// Awaits a call of the store for a limited time.
@@ -79,6 +102,7 @@ fn export(reading: &Reading, before: &Gauges) -> Gauges {
         let of_kind = ("kind", kind.name.clone());
         for (name, value) in [
             ("umbel_durable_shards", kind.shards as f64),
+            ("umbel_durable_paused", f64::from(!kind.paused.is_empty())),
             ("umbel_durable_dead_letters", kind.dead as f64),
             ("umbel_durable_mail_late_seconds", kind.late_ms as f64 / 1e3),
         ] {

@@ -17,6 +17,56 @@ pub trait DurableView: Send + Sync {
 
     /// Deletes one dead letter or all, and returns their number.
     fn discard<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>>;
+
+    /// Returns some keys that have a state and follow `after`. Only the end of the keys gives none.
+    fn keys<'a>(
+        &'a self,
+        kind: &'a str,
+        after: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<Arc<str>>, String>>;
+
+    /// Returns the stored rows of one actor.
+    fn inspect<'a>(
+        &'a self,
+        kind: &'a str,
+        key: &'a str,
+    ) -> BoxFuture<'a, Result<Inspected, String>>;
+
+    /// Changes one actor, and returns the number of deleted messages. The empty key pauses or resumes the kind.
+    fn control(
+        self: Arc<Self>,
+        kind: String,
+        key: String,
+        control: Control,
+    ) -> BoxFuture<'static, Result<u64, String>>;
+}
+
+/// A change of one actor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Control {
+    /// Its mail waits.
+    Pause,
+    /// Its mail goes on.
+    Resume,
+    /// The message with this id is deleted, or all its mail.
+    Cancel(Option<i64>),
+    /// All its rows are deleted.
+    Purge,
+}
+
+/// The stored rows of one actor.
+#[derive(Debug)]
+pub struct Inspected {
+    /// The state, as JSON.
+    pub state: Option<Arc<str>>,
+    /// The first of its reminders, waiting messages and dead letters.
+    pub mail: Vec<Letter>,
+    /// True if it has further ones.
+    pub has_more: bool,
+    /// True if its key is paused.
+    pub is_paused: bool,
+    /// True if its kind is paused.
+    pub is_kind_paused: bool,
 }
 
 /// The conditions at one moment.
@@ -57,6 +107,8 @@ pub struct KindReading {
     pub failure: Option<String>,
     /// The followed projections.
     pub projections: Vec<Lag>,
+    /// The first paused keys. An empty one stands for the kind.
+    pub paused: Vec<Arc<str>>,
 }
 
 /// The condition of a projection.
@@ -81,7 +133,7 @@ pub struct Page {
     pub next_page: Option<String>,
 }
 
-/// A dead letter.
+/// A stored message.
 #[derive(Debug)]
 pub struct Letter {
     /// The id.
@@ -92,6 +144,8 @@ pub struct Letter {
     pub reminder: Option<Arc<str>>,
     /// The time at which it was sent, in milliseconds since 1970.
     pub sent: u64,
+    /// The time from which it runs. A dead letter has none.
+    pub due: Option<u64>,
     /// Number of its attempts.
     pub attempts: u64,
     /// The reason of the last failure.

@@ -173,6 +173,11 @@ impl Ledger {
         self.has_changed = true;
     }
 
+    /// Takes note that a kind loses rows, which no turn explains.
+    pub(crate) fn erases(&mut self, kind: &'static str) {
+        self.verdicts.unjudged.insert(kind);
+    }
+
     pub(crate) fn backup(&self) -> Content {
         self.content.clone()
     }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use umbel_durable::__private::{Heads, NewError, Queues, Share};
-use umbel_durable::store::{Read, Stored, Which};
+use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
+use umbel_durable::store::{Read, Stored, Waiting, Which};
 
 use super::data::Data;
 use super::server::Access;
@@ -54,6 +54,34 @@ impl Queues for SimStore {
         self.call(("paused", Access::Read), move |it| {
             Ok(it.tables().paused(&kind, after.as_deref(), limit))
         })
+    }
+
+    fn is_paused<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, bool> {
+        let (kind, key) = (kind.to_owned(), key.to_owned());
+        self.call(("paused", Access::Read), move |it| Ok(it.tables().is_paused(&kind, &key)))
+    }
+
+    fn mail_of<'a>(
+        &'a self,
+        kind: &'a str,
+        key: &'a str,
+        limit: usize,
+    ) -> Stored<'a, Vec<Waiting>> {
+        let (kind, key) = (kind.to_owned(), key.to_owned());
+        self.call(("mail", Access::Read), move |it| Ok(it.tables().mail_of(&kind, &key, limit)))
+    }
+
+    fn erase<'a>(&'a self, erase: &'a Erase) -> Stored<'a, Erased> {
+        let erase = erase.clone();
+        self.call(("erase", Access::Write), move |it| {
+            it.ledger.erases(erase.kind);
+            it.tables_mut().erase(&erase)
+        })
+    }
+
+    fn purged<'a>(&'a self, kind: &'a str, ranges: &'a [Numbers]) -> Stored<'a, u64> {
+        let (kind, ranges) = (kind.to_owned(), ranges.to_vec());
+        self.call(("purged", Access::Read), move |it| Ok(it.tables().purged(&kind, &ranges)))
     }
 
     fn reserve<'a>(&'a self, name: &'a str, _: i64, span: i64, wait_max: i64) -> Stored<'a, i64> {

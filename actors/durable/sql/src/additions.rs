@@ -32,7 +32,7 @@ const MIGRATED: &str =
 
 /// Returns the tables and functions that the role cannot use.
 const DENIED: &str = "
-    SELECT it FROM unnest('{umbel_pause, umbel_rate, umbel_kind}'::text[]) it WHERE EXISTS (
+    SELECT it FROM unnest('{umbel_pause, umbel_rate, umbel_kind, umbel_gap}'::text[]) it WHERE EXISTS (
         SELECT FROM unnest('{SELECT, INSERT, UPDATE, DELETE}'::text[]) used
         WHERE has_table_privilege('umbel_mail', used) AND has_table_privilege(to_regclass(it), used) IS NOT TRUE)
     UNION ALL

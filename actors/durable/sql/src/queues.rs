@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use umbel_durable::__private::{Heads, NewError, Queues, Share};
-use umbel_durable::store::{Read, Stored};
+use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
+use umbel_durable::store::{LIST_BYTES, Read, Stored, Waiting, shard_of};
 use umbel_durable::{Store, StoreError, Which};
 
 use crate::calls::{Sql, ids};
@@ -24,6 +24,18 @@ const RESUME: Sql = Sql::Change(
 );
 const PAUSED: &str =
     "SELECT '', key FROM umbel_pause WHERE kind = $1 AND key >= $2 ORDER BY key LIMIT $3";
+const IS_PAUSED: &str = "SELECT '' FROM umbel_pause WHERE kind = $1 AND key = $2";
+const MAIL_OF: Sql = Sql::Query(
+    "SELECT * FROM umbel_mail_of_1($1, $2::int, $3, $4, $5)",
+    sqlite::statements::MAIL_OF,
+);
+const ERASE: &str =
+    "SELECT * FROM umbel_erase_1($1, $2::int, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
+const PURGED: Sql = Sql::Query(
+    "SELECT * FROM umbel_purged_1($1, $2)",
+    "SELECT CAST(count(*) AS TEXT) FROM json_each($2) w CROSS JOIN umbel_gap
+    WHERE kind = $1 AND shard = w.value->>0 AND number > w.value->>1 AND number <= w.value->>2",
+);
 const RESERVE: Sql = Sql::Change(
     "SELECT umbel_reserve_1($1, $2, $3)::text",
     "INSERT OR IGNORE INTO umbel_rate (name, until) VALUES ($1, $4);
@@ -99,6 +111,40 @@ impl Queues for SqlStore {
         let first = after.map_or_else(String::new, |it| format!("{it}\u{1}"));
         let arguments = vec![kind.into(), Argument::Text(first), limit.into()];
         self.list(Sql::Query(PAUSED, PAUSED), arguments, |row| Ok(row.value().into()))
+    }
+
+    fn is_paused<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, bool> {
+        let rows = self.call(Sql::Query(IS_PAUSED, IS_PAUSED), vec![kind.into(), key.into()]);
+        Box::pin(async move { Ok(!rows.await?.is_empty()) })
+    }
+
+    fn mail_of<'a>(
+        &'a self,
+        kind: &'a str,
+        key: &'a str,
+        limit: usize,
+    ) -> Stored<'a, Vec<Waiting>> {
+        let shard = i64::from(shard_of(key));
+        let arguments =
+            vec![kind.into(), shard.into(), key.into(), limit.into(), LIST_BYTES.into()];
+        self.list(MAIL_OF, arguments, |row| row.mail().map(|(_, it)| it))
+    }
+
+    fn erase<'a>(&'a self, erase: &'a Erase) -> Stored<'a, Erased> {
+        let shard = shard_of(&erase.key);
+        let mut arguments = vec![erase.kind.into(), i64::from(shard).into(), (*erase.key).into()];
+        arguments
+            .extend([erase.stamp, erase.fresh, erase.after.0, erase.after.1].map(Argument::Number));
+        arguments.extend(ids(erase.which));
+        arguments.extend([erase.rows_max.into(), Argument::Number(erase.part as i64)]);
+        let sql = Sql::Change(ERASE, sqlite::erasure::script(erase.part));
+        let rows =
+            self.list(sql, arguments, |row| row.head().map(|(next, mail)| Erased { mail, next }));
+        Box::pin(async move { rows.await?.pop().ok_or(StoreError::Fenced { shard }) })
+    }
+
+    fn purged<'a>(&'a self, kind: &'a str, ranges: &'a [Numbers]) -> Stored<'a, u64> {
+        self.count(PURGED, vec![kind.into(), Argument::list(ranges)])
     }
 
     fn reserve<'a>(&'a self, kind: &'a str, now: i64, span: i64, wait_max: i64) -> Stored<'a, i64> {

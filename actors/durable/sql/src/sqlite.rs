@@ -1,5 +1,6 @@
 //! The calls of SQLite. The driver runs a request on a thread of its own, so a call makes few requests.
 
+pub(crate) mod erasure;
 mod list;
 pub(crate) mod queues;
 pub(crate) mod statements;

@@ -37,6 +37,8 @@ pub(super) struct Actor {
     pub(super) was_asked: bool,
     /// True while its pending turns wait for a lock in the database.
     pub(super) is_locked: bool,
+    /// The number of the deletions for which its turns and tells wait.
+    pub(super) erasures: usize,
     /// The receipts for the ids of its requests, each with the number of those requests.
     pub(super) receipts: BTreeMap<Arc<str>, (usize, Known<Receipt>)>,
     /// The number of turns of its handler that wait for their commit.
@@ -72,14 +74,19 @@ impl Actor {
         Self { state, ..Self::default() }
     }
 
-    pub(super) fn push(&mut self, job: Job) {
-        match &job {
+    /// Counts the arrival of a job.
+    pub(super) fn count(&mut self, job: &Job) {
+        match job {
             Job::Request(asked) => self.requests.add(&asked.request.message),
             Job::Mail(_) => self.letters += 1,
         }
         if let Some(id) = job.id() {
             self.receipts.entry(id.clone()).or_default().0 += 1;
         }
+    }
+
+    pub(super) fn push(&mut self, job: Job) {
+        self.count(&job);
         let running = self.running.as_ref().and_then(|(_, job)| job.mail_id());
         if job.after().is_some_and(|id| running != Some(id)) {
             return self.deferred.push_back(job);

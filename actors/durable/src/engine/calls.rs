@@ -18,7 +18,7 @@ use crate::DurableError::{Failed, Unknown, Unreadable};
 use crate::limits::{LARGE_STATE_BYTES, reason};
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
-use crate::store::queues::{Heads, NewError, Share};
+use crate::store::queues::{Erase, Erased, Heads, NewError, Part, Share};
 use crate::store::{
     Claimed, Commit, Fence, NEVER, Posted, Read, Snapshot, StoreError, shard_of, shards,
 };
@@ -33,6 +33,7 @@ pub(crate) enum Call {
     Read(Arc<Read>, Share),
     Commit(Arc<Commit>),
     Mark(Arc<[NewError]>),
+    Erase(Arc<Erase>),
     Reserve { starts: u32, interval: Duration },
 }
 
@@ -42,6 +43,7 @@ pub(crate) enum Reply {
     /// The read of a store without queues.
     Read(Snapshot),
     Heads(Heads),
+    Erased(Erased),
     /// The wait for the first start.
     Reserved(Duration),
     Done,
@@ -68,6 +70,8 @@ pub(super) struct Flight {
     reads_again: bool,
     /// True if the last call has prepared turns. Such calls alternate with the others.
     has_prepared: bool,
+    /// The same for the steps of deletions.
+    has_erased: bool,
     /// The time until which commits leave out the turns of locked actors.
     pub(super) locked_until: Option<Instant>,
 }
@@ -100,6 +104,15 @@ impl Engine {
         if self.suspects.must_restore() {
             return Some(Call::Mark(self.suspects.take_writes()));
         }
+        let call = match self.flight.has_erased {
+            true => self.plan_work().or_else(|| self.plan_erasure().map(Call::Erase)),
+            false => self.plan_erasure().map(Call::Erase).or_else(|| self.plan_work()),
+        };
+        self.flight.has_erased = matches!(call, Some(Call::Erase(_)));
+        call
+    }
+
+    fn plan_work(&mut self) -> Option<Call> {
         let call = match self.flight.has_prepared {
             true => self.plan_turns().or_else(|| self.plan_preparation()),
             false => self.plan_preparation().or_else(|| self.plan_turns()),
@@ -181,6 +194,13 @@ impl Engine {
             (Call::Commit(_), Err(why @ (StoreError::Fenced { .. } | StoreError::Rejected(_)))) => {
                 self.refused(&why);
             }
+            (Call::Erase(step), Ok(Reply::Erased(erased))) => self.erased(step, Ok(erased)),
+            (Call::Erase(_), Err(StoreError::Fenced { shard })) => self.fenced(shard),
+            // A locked row of one actor is no outage of its kind.
+            (
+                Call::Erase(step),
+                Err(why @ (StoreError::Unavailable(_) | StoreError::Rejected(_))),
+            ) if step.part != Part::Nothing => self.erased(step, Err(why)),
             (_, Err(why)) => return self.failed(call, &why),
             (_, Ok(_)) => unreachable!("the shell passes the result of the same call"),
         }
@@ -202,6 +222,12 @@ impl Engine {
             Call::Claim { shards, .. } => shards.iter().for_each(|it| self.doubt(*it)),
             Call::Mark(_) => self.flight.call = Some(call),
             Call::Reserve { .. } => {}
+            Call::Erase(step) if is_malformed => self.lose(shard_of(&step.key), &why.to_string()),
+            // The shard has one of two stamps. A step without rows settles that, and waits for no row.
+            Call::Erase(step) => {
+                let step = Erase { part: Part::Nothing, ..Erase::clone(step) };
+                self.flight.call = Some(Call::Erase(step.into()));
+            }
             Call::Read(read, _) => {
                 self.put_back();
                 self.read_again(read, 0);

@@ -56,7 +56,8 @@ impl Engine {
             let shard = &mut self.shards[usize::from(number)];
             let is_held = shard.takes_mail() && shard.held.is_some();
             if is_held && (only_pauses || has_room && take(&mut shard.wants_mail)) {
-                let busy = shard.actors.iter().filter(|(_, actor)| actor.letters > 0);
+                let busy =
+                    shard.actors.iter().filter(|(_, actor)| actor.letters + actor.erasures > 0);
                 read.skipped.extend(busy.map(|(key, _)| key.clone()));
                 read.mail.push(number);
             }

@@ -158,6 +158,7 @@ impl Engine {
                 self.finish(job, Outcome::Later(why.into()));
             }
         }
+        self.lose_erasures(number, why);
         for done in self.take_pending(|done| done.shard == number) {
             self.undone(done, why);
         }

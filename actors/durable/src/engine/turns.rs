@@ -245,6 +245,7 @@ fn is_free(actor: &Actor, runs_ahead: bool) -> bool {
         && (runs_ahead || actor.uncommitted == 0)
         && actor.state.is_some()
         && !actor.is_locked
+        && actor.erasures == 0
 }
 
 /// Returns whether the next ask needs a turn.
@@ -254,6 +255,9 @@ fn has_ask(actor: &Actor) -> bool {
 
 /// Takes a tell whose receipt is known, or an ask that has one.
 fn take_without_turn(actor: &mut Actor) -> Option<Job> {
+    if actor.erasures > 0 {
+        return None;
+    }
     let running = actor.running.as_ref().and_then(|(_, job)| job.id());
     let is_known =
         |job: &Job| actor.receipt(job).is_some() && (running.is_none() || job.id() != running);

@@ -1,6 +1,7 @@
 //! The facts that a node keeps about its kinds and its store, and their reading at one moment.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -26,8 +27,8 @@ const ATTEMPT_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum number of kinds that are kept of a survey.
 const KINDS_MAX: usize = 1000;
 
-/// The result of a survey: the mail of each kind, and each projection with its kind.
-pub(super) type Survey = (Vec<Backlog>, Vec<(String, Lag)>);
+/// The result of a survey: the mail of each kind, and each projection and paused key with its kind.
+pub(super) type Survey = (Vec<Backlog>, Vec<(String, Lag)>, Vec<(String, Arc<str>)>);
 
 #[derive(Default)]
 pub(crate) struct Conditions {
@@ -65,6 +66,7 @@ struct Surveyed {
     dead: u64,
     late_ms: u64,
     projections: Vec<Lag>,
+    paused: Vec<Arc<str>>,
 }
 
 impl Kind {
@@ -92,10 +94,10 @@ impl Conditions {
     pub(crate) fn surveyed(&mut self, began: Instant, wall: i64, result: Result<Survey, String>) {
         let mail = |Backlog { kind, dead, due_since }| {
             let late_ms = due_since.map_or(0, |since| wall.saturating_sub(since).max(0));
-            (kind, Surveyed { dead, late_ms: late_ms.unsigned_abs(), projections: Vec::new() })
+            (kind, Surveyed { dead, late_ms: late_ms.unsigned_abs(), ..Surveyed::default() })
         };
         match result {
-            Ok((backlogs, lags)) => {
+            Ok((backlogs, lags, pauses)) => {
                 for kind in self.kinds.values_mut() {
                     let within = millis(kind.turn_within.saturating_add(ATTEMPT_WITHIN));
                     kind.failing.expire(wall.saturating_sub(within));
@@ -103,6 +105,9 @@ impl Conditions {
                 let mut kinds = BTreeMap::from_iter(backlogs.into_iter().take(KINDS_MAX).map(mail));
                 for (kind, lag) in lags {
                     kinds.entry(kind).or_default().projections.push(lag);
+                }
+                for (kind, key) in pauses {
+                    kinds.entry(kind).or_default().paused.push(key);
                 }
                 (self.survey, self.outage) = (Some((began, kinds)), None);
             }
@@ -137,6 +142,7 @@ impl Conditions {
         for (name, surveyed) in self.survey.iter().flat_map(|(_, kinds)| kinds) {
             let kind = kinds.entry(name).or_default();
             (kind.dead, kind.late_ms) = (surveyed.dead, surveyed.late_ms);
+            kind.paused.clone_from(&surveyed.paused);
             kind.projections.clone_from(&surveyed.projections);
         }
         let outage = outages.into_iter().min_by_key(|it| it.since);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 pub use self::tables::Tables;
-use super::queues::{Heads, NewError, Queues, Share};
+use super::queues::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
 use super::{
     Backlog, Claimed, Commit, Committed, EventRows, Listing, Read, SHARDS, Snapshot, State, Store,
     Stored, Sweep, Waiting, Which,
@@ -125,6 +125,27 @@ impl Queues for MemoryStore {
         limit: usize,
     ) -> Stored<'a, Vec<Arc<str>>> {
         done(self.tables().paused(kind, after, limit))
+    }
+
+    fn is_paused<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, bool> {
+        done(self.tables().is_paused(kind, key))
+    }
+
+    fn mail_of<'a>(
+        &'a self,
+        kind: &'a str,
+        key: &'a str,
+        limit: usize,
+    ) -> Stored<'a, Vec<Waiting>> {
+        done(self.tables().mail_of(kind, key, limit))
+    }
+
+    fn erase<'a>(&'a self, erase: &'a Erase) -> Stored<'a, Erased> {
+        Box::pin(ready(self.tables().erase(erase)))
+    }
+
+    fn purged<'a>(&'a self, kind: &'a str, ranges: &'a [Numbers]) -> Stored<'a, u64> {
+        done(self.tables().purged(kind, ranges))
     }
 
     fn reserve<'a>(&'a self, name: &'a str, now: i64, span: i64, wait_max: i64) -> Stored<'a, i64> {

@@ -37,6 +37,21 @@ pub trait Queues: Send + Sync {
         limit: usize,
     ) -> Stored<'a, Vec<Arc<str>>>;
 
+    /// Returns whether a key, or [`ALL_KEYS`], has a pause of its own.
+    fn is_paused<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, bool>;
+
+    /// Returns the start of a key's timed mail, of its plain mail and of its dead letters, up to `limit` of each.
+    fn mail_of<'a>(&'a self, kind: &'a str, key: &'a str, limit: usize)
+    -> Stored<'a, Vec<Waiting>>;
+
+    /// Deletes some rows of a key, and replaces the stamp of its shard. It is on disk when this returns.
+    ///
+    /// If the shard already has the new stamp, it deletes nothing. With a third stamp, it is fenced.
+    fn erase<'a>(&'a self, erase: &'a Erase) -> Stored<'a, Erased>;
+
+    /// Returns how many events in these ranges were erased.
+    fn purged<'a>(&'a self, kind: &'a str, ranges: &'a [Numbers]) -> Stored<'a, u64>;
+
     /// Reserves the next free `span` of a kind's time, and returns the wait until it begins. Both are microseconds.
     ///
     /// If that wait exceeds `wait_max`, it reserves nothing. A store without a clock of its own uses `now`.
@@ -58,6 +73,56 @@ pub trait Queues: Send + Sync {
 
 /// The place and the id of mail, and its new error.
 pub type NewError = (Place, i64, Option<Arc<str>>);
+
+/// A shard, the number of an event before a range, and the last number in that range.
+pub type Numbers = (u8, u64, u64);
+
+/// The argument of [`Queues::erase`].
+#[derive(Clone, Debug)]
+pub struct Erase {
+    /// The kind.
+    pub kind: &'static str,
+    /// The key.
+    pub key: Arc<str>,
+    /// The stamp that the key's shard must have.
+    pub stamp: i64,
+    /// Its new stamp.
+    pub fresh: i64,
+    /// The rows that the call visits.
+    pub part: Part,
+    /// The mail among them that it deletes.
+    pub which: Which,
+    /// The `due` and the `n` of the mail after which it begins, or 0 and the number of an event.
+    pub after: (i64, i64),
+    /// Maximum number of rows that it visits.
+    pub rows_max: usize,
+}
+
+/// A sort of rows. `umbel_erase_1` knows these numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// No rows, so that only the stamp changes.
+    Nothing = 0,
+    /// The key's mail whose `due` is above 0.
+    Timed = 1,
+    /// Its other mail.
+    Plain = 2,
+    /// Its receipts.
+    Receipts = 3,
+    /// The events of its shard. The store keeps the numbers of those that it deletes.
+    Events = 4,
+    /// Its state and its pause.
+    State = 5,
+}
+
+/// The result of [`Queues::erase`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Erased {
+    /// The number of deleted messages.
+    pub mail: u64,
+    /// The `after` of the next call, if the part may have further rows.
+    pub next: Option<(i64, i64)>,
+}
 
 /// The part of a read that one key may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,13 +1,20 @@
 //! The requests of a node's observer. `umbel-observe` has their other end, and checks the permissions.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
-use umbel_actors::__private::inspect::durable::{DurableView, Letter, Page, Reading};
+use umbel_actors::__private::inspect::durable::{
+    Control, DurableView, Inspected, Letter, Page, Reading,
+};
 use umbel_actors::__private::inspect::{View, ViewRow};
 
 use super::{READ_WITHIN, bounded, read};
+use crate::client::Client;
+use crate::inspection::{Inspection, StoredMessage};
+use crate::limits::millis;
+use crate::pauses::Keys;
+use crate::request::Scope;
 use crate::shared::Shared;
 use crate::store::{Listing, NEVER, Place, SHARDS, StoreError, Stored, Waiting, Which};
 
@@ -46,6 +53,88 @@ impl DurableView for Shared {
     fn discard<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>> {
         Box::pin(change(self, self.store.discard(kind, id.map_or(Which::All, Which::One))))
     }
+
+    fn keys<'a>(
+        &'a self,
+        kind: &'a str,
+        after: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<Arc<str>>, String>> {
+        let keys = Box::pin(Shared::keys(self, kind, Some(after).filter(|it| !it.is_empty())));
+        Box::pin(async move { bounded(READ_WITHIN, keys).await.map_err(|why| why.to_string()) })
+    }
+
+    fn inspect<'a>(
+        &'a self,
+        kind: &'a str,
+        key: &'a str,
+    ) -> BoxFuture<'a, Result<Inspected, String>> {
+        Box::pin(async move {
+            let read = Box::pin(Shared::inspect(self, known(self, kind)?, key));
+            let Inspection { state, mail, has_more, is_paused, is_kind_paused } =
+                bounded(READ_WITHIN, read).await.map_err(|why| why.to_string())?;
+            let mail = mail.into_iter().map(|it| letter_to(key, it)).collect();
+            Ok(Inspected { state, mail, has_more, is_paused, is_kind_paused })
+        })
+    }
+
+    fn control(
+        self: Arc<Self>,
+        kind: String,
+        key: String,
+        control: Control,
+    ) -> BoxFuture<'static, Result<u64, String>> {
+        Box::pin(async move {
+            let scope = match control {
+                Control::Cancel(id) => Scope::Mail(id.map_or(Which::All, Which::One)),
+                Control::Purge => Scope::Actor,
+                Control::Pause | Control::Resume => {
+                    return change(&self, Box::pin(set_pause(&self, &kind, &key, control))).await;
+                }
+            };
+            let client = Client::new(self.clone(), known(&self, &kind)?);
+            let result = client.erase(&key, scope, CHANGE_WITHIN).await;
+            self.health.changed.notify_one();
+            result.map_err(|why| match why.was_not_handled() {
+                true => format!("nothing was changed: {why}"),
+                false => format!("a part may be left, so repeat the command: {why}"),
+            })
+        })
+    }
+}
+
+/// Returns the name of a kind as the program has it.
+fn known(shared: &Shared, kind: &str) -> Result<&'static str, String> {
+    let found = shared.kinds().into_iter().find(|it| *it == kind);
+    found.ok_or_else(|| format!("the node neither runs nor calls {kind:?}; ask one that does"))
+}
+
+async fn set_pause(
+    shared: &Shared,
+    kind: &str,
+    key: &str,
+    control: Control,
+) -> Result<u64, StoreError> {
+    let key = if key.is_empty() { Keys::All } else { Keys::One(key) }.stored()?;
+    match control {
+        Control::Pause => shared.queues()?.pause(kind, &key).await?,
+        _ => shared.queues()?.resume(kind, &key).await?,
+    }
+    Ok(0)
+}
+
+fn letter_to(key: &str, it: StoredMessage) -> Letter {
+    let time =
+        |at: SystemTime| millis(at.duration_since(UNIX_EPOCH).unwrap_or_default()).unsigned_abs();
+    Letter {
+        id: it.id,
+        key: key.into(),
+        reminder: it.name,
+        sent: time(it.sent),
+        due: it.due.map(time),
+        attempts: it.attempts.into(),
+        error: it.error.unwrap_or_default(),
+        message: it.message,
+    }
 }
 
 /// Returns the place after which a page begins.
@@ -77,6 +166,7 @@ fn letter(Waiting { mail, .. }: Waiting) -> Letter {
         key: mail.key,
         reminder: mail.name,
         sent: mail.sent.max(0).unsigned_abs(),
+        due: None,
         attempts: mail.attempts.into(),
         error: mail.error.unwrap_or_default(),
         message: mail.message,

@@ -28,6 +28,7 @@ pub(super) async fn perform(
             Some(queues) => queues.set_errors(kind, &errors).await.map(|()| Reply::Done),
             None => Ok(Reply::Done),
         },
+        Call::Erase(step) => queues()?.erase(&step).await.map(Reply::Erased),
         Call::Reserve { starts, interval } => {
             // A new rate does not wait for the time that an old one has reserved.
             let name = format!("{kind}/{}", micros(interval));

@@ -13,7 +13,7 @@ use umbel::durable::store::{
     Sweep, Waiting,
 };
 use umbel::durable::{Durables, MemoryStore, Store, StoreError, Which};
-use umbel_durable::__private::{Heads, NewError, Queues, Share};
+use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
 
 /// The wall clock at the start of a test: Monday, 2026-01-05 00:00 UTC.
 pub(crate) const START: Duration = Duration::from_secs(1_767_571_200);
@@ -220,6 +220,35 @@ impl Queues for Bench {
         limit: usize,
     ) -> Stored<'a, Vec<Arc<str>>> {
         self.call(move || self.memory.paused(kind, after, limit))
+    }
+
+    fn is_paused<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, bool> {
+        self.call(move || self.memory.is_paused(kind, key))
+    }
+
+    fn mail_of<'a>(
+        &'a self,
+        kind: &'a str,
+        key: &'a str,
+        limit: usize,
+    ) -> Stored<'a, Vec<Waiting>> {
+        self.call(move || self.memory.mail_of(kind, key, limit))
+    }
+
+    fn erase<'a>(&'a self, erase: &'a Erase) -> Stored<'a, Erased> {
+        self.call(move || {
+            let mut faults = self.faults.lock();
+            let mut result = self.memory.tables().erase(erase);
+            if faults.lost_answers > 0 {
+                faults.lost_answers -= 1;
+                result = Err(StoreError::Unknown("the connection broke".into()));
+            }
+            Box::pin(async { result })
+        })
+    }
+
+    fn purged<'a>(&'a self, kind: &'a str, ranges: &'a [Numbers]) -> Stored<'a, u64> {
+        self.call(move || self.memory.purged(kind, ranges))
     }
 
     fn reserve<'a>(&'a self, name: &'a str, now: i64, span: i64, wait_max: i64) -> Stored<'a, i64> {

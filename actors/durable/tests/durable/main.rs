@@ -2,6 +2,7 @@
 
 mod bench;
 mod bounds;
+mod erasure;
 mod failures;
 mod fairness;
 mod interfaces;

@@ -10,6 +10,9 @@ CREATE TABLE IF NOT EXISTS umbel_rate (name text COLLATE "C" PRIMARY KEY, until 
 
 CREATE TABLE IF NOT EXISTS umbel_kind (kind text COLLATE "C" PRIMARY KEY, keep_answers bigint NOT NULL);
 
+-- The numbers of purged events, which a reader has not missed.
+CREATE TABLE IF NOT EXISTS umbel_gap (kind text COLLATE "C", shard int, number bigint, PRIMARY KEY (kind, shard, number));
+
 -- Returns the greatest time for a paused key, the time of the first retry for a held key, and else NULL.
 -- It has no settings, so that it becomes part of its caller's plan.
 CREATE OR REPLACE FUNCTION umbel_hold_1(k text, s int, receiver text, in_order boolean)
@@ -299,6 +302,85 @@ BEGIN
     END LOOP;
 END $$;
 
+CREATE OR REPLACE FUNCTION umbel_mail_of_1(k text, s int, receiver text, rows_max bigint, bytes_max bigint)
+RETURNS TABLE (head text, value text) LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    bytes bigint := 0;
+BEGIN
+    FOR head, value IN SELECT json_build_array(shard, due, n, id, sent, attempts, key, name, repeat, error), message::text FROM (
+        (SELECT * FROM umbel_mail WHERE (kind, shard + 0, key) = (k, s, receiver) AND key <> ''
+            AND due > 0 AND due < 9223372036854775807 ORDER BY due, n LIMIT rows_max)
+        UNION ALL
+        (SELECT * FROM umbel_mail WHERE (kind, shard + 0, key) = (k, s, receiver) AND key <> ''
+            AND due = 0 ORDER BY n LIMIT rows_max)
+        UNION ALL
+        (SELECT * FROM umbel_mail WHERE (kind, shard + 0, key) = (k, s, receiver) AND key <> ''
+            AND due = 9223372036854775807 ORDER BY n LIMIT rows_max)) m
+    LOOP
+        RETURN NEXT;
+        bytes := bytes + octet_length(value);
+        EXIT WHEN bytes >= bytes_max;
+    END LOOP;
+END $$;
+
+-- Returns the position of the next call and the number of deleted messages, or no row if the shard has another holder.
+-- The parts are 1 for timed mail, 2 for plain mail, 3 for receipts, 4 for events, and 5 for the state and the pause.
+CREATE OR REPLACE FUNCTION umbel_erase_1(
+    k text, s int, receiver text, known bigint, fresh bigint, last_due bigint, last_n bigint,
+    first_id bigint, last_id bigint, rows_max bigint, part bigint
+) RETURNS SETOF text LANGUAGE plpgsql AS $$
+DECLARE
+    setting text := umbel_flush_1();
+    r record;
+    visited bigint := 0;
+    deleted bigint := 0;
+BEGIN
+    UPDATE umbel_shard SET stamp = fresh WHERE (kind, shard, stamp) = (k, s, known);
+    IF NOT FOUND THEN
+        UPDATE umbel_shard SET stamp = fresh WHERE (kind, shard, stamp) = (k, s, fresh);
+        IF NOT FOUND THEN RETURN; END IF;
+        part := 0;
+    END IF;
+    setting := set_config('lock_timeout', '250', true);
+    IF part IN (1, 2) THEN
+        FOR r IN (SELECT due, n, id FROM umbel_mail WHERE part = 1 AND (kind, shard + 0, key) = (k, s, receiver)
+                AND due > 0 AND key <> '' AND (due, n) > (last_due, last_n) ORDER BY due, n LIMIT rows_max)
+            UNION ALL
+            (SELECT due, n, id FROM umbel_mail WHERE part = 2 AND (kind, shard + 0, key) = (k, s, receiver)
+                AND due = 0 AND key <> '' AND n > last_n ORDER BY n LIMIT rows_max)
+        LOOP
+            visited := visited + 1; last_due := r.due; last_n := r.n;
+            CONTINUE WHEN r.id NOT BETWEEN first_id AND last_id;
+            DELETE FROM umbel_mail WHERE (kind, shard, due, n) = (k, s, r.due, r.n);
+            deleted := deleted + FOUND::int;
+        END LOOP;
+    ELSIF part = 3 THEN
+        FOR r IN SELECT id FROM umbel_receipt WHERE (key, kind || '') = (receiver, k) LIMIT rows_max LOOP
+            visited := visited + 1;
+            DELETE FROM umbel_receipt WHERE (key, id, kind || '') = (receiver, r.id, k);
+        END LOOP;
+    ELSIF part = 4 THEN
+        FOR r IN SELECT number, key FROM umbel_event WHERE (kind, shard) = (k, s) AND number > last_n
+            ORDER BY number LIMIT rows_max
+        LOOP
+            visited := visited + 1; last_n := r.number;
+            CONTINUE WHEN r.key <> receiver;
+            DELETE FROM umbel_event WHERE (kind, shard, number) = (k, s, r.number);
+            INSERT INTO umbel_gap (kind, shard, number) VALUES (k, s, r.number) ON CONFLICT DO NOTHING;
+        END LOOP;
+    ELSIF part = 5 THEN
+        DELETE FROM umbel_state WHERE (kind, key) = (k, receiver);
+        DELETE FROM umbel_pause WHERE (kind, key) = (k, receiver);
+    END IF;
+    RETURN NEXT json_build_array(CASE WHEN visited = rows_max THEN ARRAY[last_due, last_n] END, deleted);
+END $$;
+
+CREATE OR REPLACE FUNCTION umbel_purged_1(k text, ranges text) RETURNS SETOF text LANGUAGE sql STABLE AS $$
+    SELECT (SELECT count(*) FROM umbel_gap WHERE (kind, shard) = (k, (w->>0)::int)
+        AND number > (w->>1)::bigint AND number <= (w->>2)::bigint)::text
+    FROM json_array_elements(ranges::json) w
+$$;
+
 -- The functions get the settings of `1.sql`. Each role gets the rights on the new tables that it has on the mail.
 DO $$
 DECLARE
@@ -306,7 +388,7 @@ DECLARE
     r record;
 BEGIN
     FOREACH f IN ARRAY '{umbel_queues_1, umbel_waiting_1, umbel_change_1, umbel_reserve_1, umbel_errors_1,
-        umbel_retry_2}'::regproc[]
+        umbel_retry_2, umbel_mail_of_1, umbel_erase_1, umbel_purged_1}'::regproc[]
     LOOP
         EXECUTE format('ALTER FUNCTION %s SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
             SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = 10000', f);
@@ -314,7 +396,7 @@ BEGIN
     FOR r IN SELECT a.* FROM pg_catalog.pg_class c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
         WHERE c.oid = 'umbel_mail'::regclass AND a.privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE')
     LOOP
-        EXECUTE format('GRANT %s ON umbel_pause, umbel_rate, umbel_kind TO %s', r.privilege_type,
+        EXECUTE format('GRANT %s ON umbel_pause, umbel_rate, umbel_kind, umbel_gap TO %s', r.privilege_type,
             CASE WHEN r.grantee = 0 THEN 'PUBLIC' ELSE r.grantee::regrole::text END);
     END LOOP;
 END $$;

@@ -6,3 +6,8 @@ CREATE TABLE IF NOT EXISTS umbel_pause (kind TEXT, key TEXT, PRIMARY KEY (kind, 
 CREATE TABLE IF NOT EXISTS umbel_rate (name TEXT PRIMARY KEY, until INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 
 CREATE TABLE IF NOT EXISTS umbel_kind (kind TEXT PRIMARY KEY, keep_answers INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+
+-- The numbers of purged events, which a reader has not missed.
+CREATE TABLE IF NOT EXISTS umbel_gap (
+    kind TEXT, shard INTEGER, number INTEGER, PRIMARY KEY (kind, shard, number)
+) STRICT, WITHOUT ROWID;

@@ -143,6 +143,21 @@ pub(crate) const MAIL: &str = concat!(
     ))) found CROSS JOIN umbel_mail m WHERE m.n = found.value LIMIT +$3"
 );
 
+pub(crate) const MAIL_OF: &str = concat!(
+    "SELECT ",
+    mail!(),
+    " FROM json_each((SELECT json_group_array(n) FROM (
+        SELECT * FROM (SELECT n FROM umbel_mail INDEXED BY umbel_mail_timed WHERE (kind, shard, key) = ($1, $2, $3)
+            AND due > 0 AND due < 9223372036854775807 ORDER BY due, n LIMIT +$4)
+        UNION ALL
+        SELECT * FROM (SELECT n FROM umbel_mail INDEXED BY umbel_mail_plain WHERE (kind, shard, key) = ($1, $2, $3)
+            AND due = 0 ORDER BY n LIMIT +$4)
+        UNION ALL
+        SELECT * FROM (SELECT n FROM umbel_mail INDEXED BY umbel_mail_timed WHERE (kind, shard, key) = ($1, $2, $3)
+            AND likely(due > 0) AND due = 9223372036854775807 ORDER BY n LIMIT +$4)
+    ))) found CROSS JOIN umbel_mail m WHERE m.n = found.value"
+);
+
 /// Returns the numbers of deleted receipts and events.
 pub(crate) const SWEEP: &str = concat!(
     "DELETE FROM umbel_receipt WHERE rowid IN (

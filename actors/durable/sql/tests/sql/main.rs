@@ -21,6 +21,7 @@ mod account;
 mod backlogs;
 mod calls;
 mod dice;
+mod erasure;
 mod formats;
 mod locks;
 mod lookups;

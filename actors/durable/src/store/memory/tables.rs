@@ -1,5 +1,6 @@
 //! The data of a store in memory, with the effect of each call.
 
+mod erasure;
 mod queues;
 
 use std::collections::btree_map::Entry;
@@ -37,6 +38,8 @@ struct Kind {
     keep_answers: Option<i64>,
     receipts: BTreeMap<Pair, (Receipt, i64)>,
     events: BTreeMap<(u8, u64), EventRow>,
+    /// The shards and numbers of the purged events.
+    gaps: BTreeSet<(u8, u64)>,
 }
 
 /// The bytes that a list has taken.

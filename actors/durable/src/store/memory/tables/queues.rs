@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{Budget, Kind, Tables};
 use crate::store::queues::{ALL_KEYS, Heads, NewError, Share, merged};
-use crate::store::{Mailbox, NEVER, Place, Read, Waiting, Which};
+use crate::store::{Mailbox, NEVER, Place, Read, Waiting, Which, shard_of};
 
 #[doc(hidden)]
 impl Tables {
@@ -62,6 +62,23 @@ impl Tables {
         keys.take(limit).cloned().collect()
     }
 
+    #[must_use]
+    pub fn is_paused(&self, kind: &str, key: &str) -> bool {
+        self.kinds.get(kind).is_some_and(|it| it.paused.contains(key))
+    }
+
+    #[must_use]
+    pub fn mail_of(&self, kind: &str, key: &str, limit: usize) -> Vec<Waiting> {
+        let Some(kind) = self.kinds.get(kind) else { return Vec::new() };
+        let mut budget = Budget::default();
+        [(1, NEVER - 1), (0, 0), (NEVER, NEVER)]
+            .into_iter()
+            .flat_map(|(first, last)| kind.places(key, (first, i64::MIN), last).take(limit))
+            .map(|it| Waiting { n: it.n, mail: kind.mail[&it].clone() })
+            .take_while(|it| budget.takes(it.mail.message.len()))
+            .collect()
+    }
+
     pub fn reserve(&mut self, name: &str, now: i64, span: i64, wait_max: i64) -> i64 {
         let until = self.reserved.entry(name.into()).or_default();
         let wait = (*until - now).max(0);
@@ -95,6 +112,19 @@ impl Tables {
 }
 
 impl Kind {
+    /// Returns the places of a key's mail after a `due` and an `n`, up to a last `due`.
+    pub(super) fn places(
+        &self,
+        key: &str,
+        (due, n): (i64, i64),
+        last: i64,
+    ) -> impl Iterator<Item = Place> {
+        let shard = shard_of(key);
+        let range = (Bound::Excluded(Place { shard, due, n }), Bound::Unbounded);
+        let places = self.keyed.get(&(shard, key.into())).into_iter();
+        places.flat_map(move |it| it.range(range)).copied().take_while(move |it| it.due <= last)
+    }
+
     /// Returns the keys of a shard's oldest mail. If there is more, all keys with mail follow.
     fn keys(&self, shard: u8, read: &Read) -> impl Iterator<Item = Arc<str>> {
         let all = merged(self.due(shard, 0..=0), self.due(shard, 1..=read.now));
