@@ -125,9 +125,12 @@ Examples:
   umbel durable dead order                  the dead letters of the kind order, with their errors
   umbel durable retry order --all           after the cause of their failure is removed
   umbel durable discard order 7301          this one must never run
+  umbel durable inspect order o-17          the state, the reminders and the waiting mail of one actor
+  umbel durable pause order o-17            its mail waits until `resume`
+  umbel durable purge order o-17            nothing of it stays in the database
 
 A node that has the database makes each change, if its program allows `Permission::DeadLetters`. Messages
-can hold the data of users, so a node shows them only if it allows `Permission::Messages`.";
+and states can hold the data of users, so a node shows them only if it allows `Permission::Messages`.";
 
 const APPROVALS_HELP: &str = "\
 Examples:

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use umbel_actors::Restart;
 
 use crate::approvals::is_decision;
-use crate::durable::Remedy;
+use crate::durable::{KEY_CHANGES, Remedy};
 use crate::observed::Peering;
 use crate::observer::Observer;
 use crate::options::Permission;
@@ -96,7 +96,9 @@ impl Observer {
                 Ok(leader) => leader,
                 Err(why) => return Data::refusal(why),
             },
-            ("retry" | "discard", _) => {
+            (change, _)
+                if ["retry", "discard"].contains(&change) || KEY_CHANGES.contains(&change) =>
+            {
                 match self.find_durable(request, &peering, Permission::DeadLetters).await {
                     Ok(node) => node,
                     Err(why) => return Data::refusal(format!("nothing was changed: {why}")),
@@ -108,7 +110,7 @@ impl Observer {
             },
             _ => {
                 return Data::refusal(
-                    "`change` must be leave, restart, reload, retry, discard, grant, refuse or raise_format, or a change of the voters or of balancing",
+                    "`change` must be leave, restart, reload, retry, discard, pause_mail, resume_mail, cancel_mail, purge, grant, refuse or raise_format, or a change of the voters or of balancing",
                 );
             }
         };
@@ -163,7 +165,7 @@ impl Observer {
                 "{me} does not allow {needed:?}; add it to `observe.allow` in that node's configuration, or call `Observe::allow`"
             ));
         }
-        tracing::warn!(target: "umbel", change, name = clean(name), letter = remedy.as_ref().map(|_| &request.letter), operator = clean(&request.operator), "change by an operator");
+        tracing::warn!(target: "umbel", change, name = clean(name), letter = remedy.as_ref().map(|_| &request.letter), key = remedy.as_ref().map(|_| clean(&request.key)), operator = clean(&request.operator), "change by an operator");
         if change == "leave" {
             if std::mem::replace(&mut self.state.lock().is_asked_to_leave, true) {
                 return Data::refusal(format!(

@@ -276,7 +276,9 @@ impl Observer {
         let rows = async {
             match kind {
                 "status" | "cluster" | "members" => None,
-                "dead" => Some((Box::pin(self.dead(request, &peering)).await, Vec::new())),
+                "dead" | "keys" | "inspect" => {
+                    Some((Box::pin(self.read_store(request, &peering)).await, Vec::new()))
+                }
                 _ => Some(self.gather(request, &peering).await),
             }
         };

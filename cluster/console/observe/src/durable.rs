@@ -1,5 +1,6 @@
 //! Durable actors: the readings of this node, and the requests for dead letters.
 
+mod keys;
 mod remedy;
 #[cfg(test)]
 mod tests;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use umbel_actors::__private::inspect::durable::{DurableView, Lag, Letter, Page, Reading};
 
-pub(crate) use self::remedy::Remedy;
+pub(crate) use self::remedy::{KEY_CHANGES, Remedy};
 use crate::collect::sort;
 use crate::observed::Peering;
 use crate::observer::Observer;
@@ -56,6 +57,7 @@ fn rows(reading: &Reading, me: &str) -> impl Iterator<Item = DurableKind> {
         nodes: vec![DurableNode {
             node: me.to_owned(),
             runs: it.runs,
+            knows_keys: true,
             shards: it.shards,
             contested: it.contested,
             lost_commits: it.lost_commits,
@@ -63,6 +65,7 @@ fn rows(reading: &Reading, me: &str) -> impl Iterator<Item = DurableKind> {
             failure: it.failure.as_deref().map(clean),
             outage_ms: reading.outage.as_ref().map(|_| reading.outage_ms),
         }],
+        paused: it.paused.iter().map(|it| keys::shown_key(it)).collect(),
         projections: it.projections.iter().map(projection).collect(),
     })
 }
@@ -72,15 +75,16 @@ fn projection(lag: &Lag) -> Projection {
     Projection { name: clean(&lag.name), behind: lag.behind, late_ms: lag.late_ms, error }
 }
 
-fn shown(letter: &Letter, has_message: bool) -> StoredLetter {
+fn shown(letter: &Letter, has_message: bool, bytes_max: usize) -> StoredLetter {
     StoredLetter {
         id: letter.id.to_string(),
         key: clean_within(&letter.key, LETTER_TEXT_BYTES_MAX / 2),
         reminder: letter.reminder.as_deref().map(clean),
         sent: Time(letter.sent),
+        due: letter.due.map(Time),
         attempts: letter.attempts,
-        error: clean_within(&letter.error, LETTER_TEXT_BYTES_MAX),
-        message: has_message.then(|| clean_within(&letter.message, LETTER_TEXT_BYTES_MAX)),
+        error: clean_within(&letter.error, bytes_max),
+        message: has_message.then(|| clean_within(&letter.message, bytes_max)),
         message_bytes: letter.message.len() as u64,
     }
 }
@@ -132,7 +136,7 @@ impl Observer {
     ) -> Result<String, String> {
         let Request { name, node, .. } = request;
         let (rows, status) = (Request::get("durable").named(name).on(node), Request::get("status"));
-        let ((found, missing), (all, _)) =
+        let ((mut found, missing), (all, _)) =
             join(self.gather(&rows, peering), self.gather(&status, peering)).await;
         if !node.is_empty() && missing.is_empty() && all.members.iter().all(|it| it.node != *node) {
             return Err(format!(
@@ -144,7 +148,14 @@ impl Observer {
             let member = all.members.iter().find(|it| it.node == node);
             member.is_some_and(|it| it.allows.iter().any(|it| it == permission.name()))
         };
-        let kind = found.durable.iter().find(|it| it.name == *name);
+        let mut kind = found.durable.iter_mut().find(|it| it.name == *name);
+        if let Some(kind) = kind.as_mut().filter(|_| keys::is_about_keys(request)) {
+            kind.nodes.retain(|it| it.knows_keys);
+            if kind.nodes.is_empty() {
+                return Err(format!("the nodes that know {name:?} are too old for this request"));
+            }
+            sort(&mut kind.nodes, |it| ([u64::from(it.runs), 0, 0], &it.node));
+        }
         match (kind.and_then(|kind| choose(kind, &allows)), missing.first()) {
             (Some(node), _) => Ok(node.to_owned()),
             (None, Some(absent)) => Err(format!(
@@ -155,15 +166,19 @@ impl Observer {
         }
     }
 
-    /// Has one node read a page of dead letters.
-    pub(crate) async fn dead(&self, request: &Request, peering: &Peering) -> Data {
+    /// Has one node read dead letters, keys or an actor.
+    pub(crate) async fn read_store(&self, request: &Request, peering: &Peering) -> Data {
         let node = match self.find_durable(request, peering, Permission::Messages).await {
             Ok(node) => node,
             Err(why) => return Data::refusal(why),
         };
         let mut data = self.ask_node((&node, peering), request, LIST_WITHIN).await;
-        data.refused =
-            data.refused.map(|why| format!("{node} cannot list the dead letters: {why}"));
+        let aim = match request.get.as_str() {
+            "keys" => "list the keys",
+            "inspect" => "read the actor",
+            _ => "list the dead letters",
+        };
+        data.refused = data.refused.map(|why| format!("{node} cannot {aim}: {why}"));
         data
     }
 
@@ -177,7 +192,10 @@ impl Observer {
         };
         match list.await {
             Ok(Page { letters, next_page }) => {
-                let letters = letters.iter().map(|it| shown(it, has_messages)).collect();
+                let letters = letters
+                    .iter()
+                    .map(|it| shown(it, has_messages, LETTER_TEXT_BYTES_MAX))
+                    .collect();
                 let page = DeadPage { node: self.me.clone(), letters, next_page };
                 Data { dead: Some(page), ..Data::default() }
             }

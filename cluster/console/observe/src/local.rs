@@ -55,6 +55,7 @@ impl Observer {
             "entities" => self.entities(request),
             "durable" => self.durable(&request.name),
             "approvals" => self.approvals(request).await,
+            "keys" | "inspect" => self.keys_here(request).await,
             "dead" => self.dead_here(request).await,
             _ => self.items(request),
         };

@@ -32,8 +32,9 @@ pub enum Permission {
     /// `umbel balancing`: while the node leads the voters, it pauses and resumes the moves for balance.
     Balancing,
     /// `umbel durable retry` and `discard`: the node retries and deletes dead letters of durable actors.
+    /// It also carries out `pause`, `resume`, `cancel` and `purge`.
     DeadLetters,
-    /// `umbel durable dead`: the node also shows the messages of those dead letters. They can hold the
+    /// `umbel durable dead` and `inspect`: the node also shows stored messages and states. They can hold the
     /// data of users.
     Messages,
     /// `umbel approvals`: the node shows the calls of its agents that wait for a person, with their

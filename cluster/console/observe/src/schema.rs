@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::approval::OpenApproval;
 pub use self::data::Data;
-pub use self::durable::{DeadPage, DurableKind, DurableNode, Projection, StoredLetter};
+pub use self::durable::{
+    DeadPage, DurableActor, DurableKind, DurableNode, KeyPage, Projection, StoredLetter,
+};
 pub use self::ownership::{Entities, HotKey, TableFormat, Voter};
 pub use self::request::Request;
 pub use self::rows::{
@@ -75,6 +77,8 @@ enum Content<'a> {
     Entities(&'a Vec<Entities>),
     Durable(&'a Vec<DurableKind>),
     Dead(&'a Option<DeadPage>),
+    Keys(&'a Option<KeyPage>),
+    Inspected(&'a Option<DurableActor>),
     Approvals(&'a Vec<OpenApproval>),
     History(&'a Vec<Figures>),
 }
@@ -118,6 +122,8 @@ impl Answer {
                 "entities" => Content::Entities(&data.entities),
                 "durable" => Content::Durable(&data.durable),
                 "dead" => Content::Dead(&data.dead),
+                "keys" => Content::Keys(&data.keys),
+                "inspect" => Content::Inspected(&data.inspected),
                 "approvals" => Content::Approvals(&data.approvals),
                 "history" => Content::History(&data.history),
                 _ => Content::Whole(data),

@@ -246,8 +246,9 @@ fn is_of_a_node(path: &Path) -> bool {
 }
 
 async fn exchange(socket: &Path, request: &Request) -> io::Result<String> {
-    // A list of dead letters waits for the database.
-    let is_quick = request.change.is_empty() && request.get != "dead";
+    // These subjects wait for the database.
+    let is_quick =
+        request.change.is_empty() && !["dead", "keys", "inspect"].contains(&&*request.get);
     let within = if is_quick { ANSWER_WITHIN } else { CHANGE_WITHIN };
     timeout(within, converse(socket, request.to_line() + "\n")).await?
 }

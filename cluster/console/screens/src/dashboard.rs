@@ -294,9 +294,16 @@ impl Site {
         let mut change =
             Request::change(&field(form, "change"), &field(form, "name")).on(&field(form, "node"));
         (change.confirm, change.letter) = (field(form, "confirm"), field(form, "letter"));
+        change.key = field(form, "key");
         change.reason = field(form, "reason");
         match self.client.ask(&change).await {
             Ok(_) if ["grant", "refuse"].contains(&&*change.change) => redirect("./approvals"),
+            Ok(_) if !change.key.is_empty() => {
+                let mut actor = Request::get("inspect").named(&change.name);
+                actor.key = change.key;
+                redirect(&format!("./{}", crate::place::url(&actor)))
+            }
+            Ok(_) if change.change.ends_with("_mail") => redirect("./durable"),
             Ok(_) => redirect("./cluster"),
             Err(stop) => response(
                 status(&stop),

@@ -122,6 +122,12 @@ fn choices(screen: &Screen) -> String {
             escape(&request.name)
         );
     }
+    if ["keys", "inspect"].contains(&&*request.get) {
+        html += &format!(
+            r#"<form action="./inspect">{}<input name="key" required aria-label="Open a key" placeholder="Open a key"></form>"#,
+            hidden("name", &request.name)
+        );
+    }
     html
 }
 
@@ -173,6 +179,7 @@ fn action((label, change): &(String, Request)) -> String {
         hidden("change", &change.change),
         hidden("name", &change.name),
         hidden("node", &change.node),
+        hidden("key", &change.key),
         hidden("letter", &change.letter),
         hidden("confirm", &change.confirm),
     ]

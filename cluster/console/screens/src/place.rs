@@ -10,6 +10,7 @@ pub(crate) fn url(request: &Request) -> String {
         ("node", &request.node),
         ("by", &request.by),
         ("kinds", &request.kinds.join(",")),
+        ("key", &request.key),
         ("page", &request.page),
         ("all", all),
         ("at", &at),
@@ -33,6 +34,7 @@ pub(crate) fn request(kind: &str, query: &str) -> Result<Request, &'static str> 
     let mut request =
         Request::get(kind).named(field(query, "name").trim()).on(&field(query, "node"));
     (request.by, request.all) = (field(query, "by"), field(query, "all") == "true");
+    request.key = field(query, "key");
     request.page = field(query, "page");
     request.kinds = field(query, "kinds").split_terminator(',').map(str::to_owned).collect();
     (request.at, request.since) = (time("at")?, time("since")?);

@@ -25,7 +25,7 @@ pub(crate) const TEXT_BYTES_MAX: usize = 8 << 10;
 pub(crate) fn view_of(kind: &str) -> &str {
     match kind {
         "entities" | "voters" | "format" => "owned",
-        "dead" => "durable",
+        "dead" | "keys" | "inspect" => "durable",
         _ => kind,
     }
 }

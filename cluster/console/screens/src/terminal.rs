@@ -106,7 +106,7 @@ pub(crate) fn lines(screen: &Screen, width: usize) -> Vec<Line> {
         screen.columns.iter().flatten().filter(|it| it.is_shown_in(Medium::Terminal)).collect();
     for Section { title, note, body, .. } in &sections {
         lines.push(Line::default());
-        if ["status", "why", "tree", "actors", "owned", "entities", "durable", "dead"]
+        if ["status", "why", "tree", "actors", "owned", "entities", "durable", "dead", "inspect"]
             .contains(&&*screen.request.get)
         {
             lines.push(Line::of(Tone::Strong, title).and(Tone::Plain, "  ").and(Tone::Soft, note));

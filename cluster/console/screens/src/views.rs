@@ -3,6 +3,7 @@
 mod approvals;
 mod cluster;
 mod durable;
+mod keys;
 mod ownership;
 mod tables;
 mod tree;
@@ -26,6 +27,8 @@ pub(crate) fn screen(request: &Request, answer: &Answer) -> Screen {
         "owned" | "entities" | "voters" | "format" => ownership::screen(request, answer),
         "durable" => durable::screen(request, answer),
         "approvals" => approvals::screen(request, answer),
+        "keys" => keys::list(request, answer),
+        "inspect" => keys::actor(request, answer),
         "dead" => durable::dead(request, answer),
         _ => tables::screen(request, answer),
     };

@@ -2,6 +2,7 @@
 
 mod commands;
 mod findings;
+mod keys;
 
 use std::future::pending;
 use std::sync::Arc;

@@ -1,16 +1,27 @@
-//! The changes of dead letters. Any node that has the database and allows them makes them.
+//! The changes of dead letters and of single actors. Any node that has the database and allows them makes them.
 
 use futures_util::future::BoxFuture;
+use umbel_actors::__private::inspect::durable::Control;
 
 use crate::observer::Observer;
 use crate::schema::Request;
-use crate::text::{count, quoted};
+use crate::text::{clean, count, quoted};
 
 const RETRY: (&str, &str) = ("retry", "retried");
 const DISCARD: (&str, &str) = ("discard", "discarded");
 
+/// The changes that take the key of an actor.
+pub(crate) const KEY_CHANGES: [&str; 4] = ["pause_mail", "resume_mail", "cancel_mail", "purge"];
+
+/// A change in the database of a kind.
+pub(crate) enum Remedy {
+    Letters(Letters),
+    /// The key is empty for the pause of the whole kind.
+    Actor(String, Control),
+}
+
 /// The retry or the deletion of dead letters of a kind.
-pub(crate) struct Remedy {
+pub(crate) struct Letters {
     /// The name of the change, and its past participle.
     verb: (&'static str, &'static str),
     /// The id of the only dead letter.
@@ -18,8 +29,33 @@ pub(crate) struct Remedy {
 }
 
 impl Remedy {
-    /// Returns `None` if the request is for another kind of change, or does not say which letters it means.
+    /// Returns `None` if the request is for another kind of change, or does not say which rows it means.
     pub(crate) fn of(request: &Request) -> Option<Self> {
+        let control = match (&*request.change, request.key.is_empty(), &*request.letter) {
+            ("pause_mail", false, "") | ("pause_mail", true, "all") => Control::Pause,
+            ("resume_mail", false, "") | ("resume_mail", true, "all") => Control::Resume,
+            ("cancel_mail", false, "all") => Control::Cancel(None),
+            ("cancel_mail", false, id) => Control::Cancel(Some(id.parse().ok()?)),
+            ("purge", false, "") => Control::Purge,
+            _ => return Letters::of(request).map(Self::Letters),
+        };
+        Some(Self::Actor(request.key.clone(), control))
+    }
+
+    /// Returns the words that follow "was asked to".
+    pub(crate) fn verb(&self) -> String {
+        match self {
+            Self::Letters(letters) => letters.verb(),
+            Self::Actor(key, Control::Pause) => format!("pause {}", actors(key)),
+            Self::Actor(key, Control::Resume) => format!("resume {}", actors(key)),
+            Self::Actor(key, Control::Cancel(_)) => format!("cancel mail to {}", actors(key)),
+            Self::Actor(key, Control::Purge) => format!("purge {}", actors(key)),
+        }
+    }
+}
+
+impl Letters {
+    fn of(request: &Request) -> Option<Self> {
         let verb = [RETRY, DISCARD].into_iter().find(|(verb, _)| *verb == request.change)?;
         let id = match request.letter.as_str() {
             "all" => None,
@@ -28,8 +64,7 @@ impl Remedy {
         Some(Self { verb, id })
     }
 
-    /// Returns the words that follow "was asked to".
-    pub(crate) fn verb(&self) -> String {
+    fn verb(&self) -> String {
         match self.id {
             Some(id) => format!("{} its dead letter {id}", self.verb.0),
             None => format!("{} all its dead letters", self.verb.0),
@@ -64,6 +99,13 @@ impl Observer {
         let (found, shown) = (self.durable_view(kind), kind.to_owned());
         Box::pin(async move {
             let (view, kind) = found?;
+            let remedy = match remedy {
+                Remedy::Letters(letters) => letters,
+                Remedy::Actor(key, control) => {
+                    let target = format!("{} of {shown}", actors(&key));
+                    return result(&target, control, view.control(kind, key, control).await?);
+                }
+            };
             let change = match remedy.verb {
                 DISCARD => view.discard(&kind, remedy.id),
                 _ => view.retry(&kind, remedy.id),
@@ -71,4 +113,21 @@ impl Observer {
             remedy.result(&shown, change.await?)
         })
     }
+}
+
+fn actors(key: &str) -> String {
+    if key.is_empty() { "all actors".to_owned() } else { format!("the actor {}", clean(key)) }
+}
+
+/// Describes the outcome of a change that has deleted this number of messages.
+fn result(target: &str, control: Control, deleted: u64) -> Result<String, String> {
+    Ok(match control {
+        Control::Pause => format!("Paused the mail to {target}."),
+        Control::Resume => format!("Ended the pause of {target}. Other pauses stay."),
+        Control::Cancel(Some(id)) if deleted == 0 => {
+            return Err(format!("{target} has no message {id}"));
+        }
+        Control::Cancel(_) => format!("Cancelled {} to {target}.", count(deleted, "message")),
+        Control::Purge => format!("Purged {target}."),
+    })
 }

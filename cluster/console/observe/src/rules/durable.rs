@@ -117,6 +117,9 @@ fn dead_letters(kind: &DurableKind) -> Option<Finding> {
 }
 
 fn late_mail(kind: &DurableKind) -> Option<Finding> {
+    if !kind.paused.is_empty() {
+        return paused_mail(kind);
+    }
     let title = format!("Mail to the durable actors {} is {} late.", kind.name, span(kind.late_ms));
     let finding = waiting(kind, title)?
         .cause(
@@ -128,6 +131,27 @@ fn late_mail(kind: &DurableKind) -> Option<Finding> {
         [] => finding,
         runners => finding.evidence(format!("The kind runs on {}.", some(runners))),
     })
+}
+
+/// The survey does not know the key of the oldest message, so the pause of a key is only a possible cause.
+fn paused_mail(kind: &DurableKind) -> Option<Finding> {
+    let (name, word, age) = (&kind.name, quoted(&kind.name), span(kind.late_ms));
+    if kind.is_paused() {
+        let title = format!("The durable actors {name} are paused, and mail has waited for {age}.");
+        let finding =
+            waiting(kind, title)?.cause("An operator or the program has paused the kind.");
+        return Some(
+            finding.next(&format!("To end the pause: `umbel durable resume {word} --all`")),
+        );
+    }
+    let keys: Vec<_> = kind.paused.iter().map(String::as_str).collect();
+    let title = format!("Some durable actors {name} are paused, and mail has waited for {age}.");
+    let finding = waiting(kind, title)?
+        .cause("The mail of a paused key waits until it is resumed. Other keys may be late too.")
+        .evidence(format!("The paused keys include {}.", some(&keys)))
+        .next(&format!("See whether the oldest mail is theirs: `umbel durable inspect {word} KEY`"))
+        .next(&format!("To end a pause: `umbel durable resume {word} KEY`"));
+    Some(finding)
 }
 
 /// Only the rows of all nodes show that none runs a kind.

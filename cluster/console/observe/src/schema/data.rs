@@ -3,9 +3,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ANSWER_BYTES_MAX, Actor, Child, DeadPage, DurableKind, Entities, Event, Figures, Finding,
-    Instance, Item, Kind, Letter, Link, Member, OpenApproval, SMALL_CLUSTER, TableFormat, Topic,
-    Voter, json,
+    ANSWER_BYTES_MAX, Actor, Child, DeadPage, DurableActor, DurableKind, Entities, Event, Figures,
+    Finding, Instance, Item, KeyPage, Kind, Letter, Link, Member, OpenApproval, SMALL_CLUSTER,
+    TableFormat, Topic, Voter, json,
 };
 use crate::rules::SETTLED_MS;
 
@@ -66,6 +66,12 @@ pub struct Data {
     /// A page of the dead letters of one such kind. Its rows are never cut, because it names the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead: Option<DeadPage>,
+    /// A page of the keys of one such kind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<KeyPage>,
+    /// One durable actor.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inspected: Option<DurableActor>,
     /// The calls of agents that wait for a person.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub approvals: Vec<OpenApproval>,

@@ -21,6 +21,9 @@ pub struct DurableKind {
     pub nodes: Vec<DurableNode>,
     /// The projections that a program follows, or has followed.
     pub projections: Vec<Projection>,
+    /// The first 20 paused keys. An empty one stands for the whole kind.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub paused: Vec<String>,
 }
 
 /// A projection of the events of a kind of durable actors.
@@ -59,9 +62,12 @@ pub struct DurableNode {
     pub failure: Option<String>,
     /// The time for which its calls of the database have failed, if they do.
     pub outage_ms: Option<u64>,
+    /// Whether its release knows pauses and the requests for single actors.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub knows_keys: bool,
 }
 
-/// A stored message to a durable actor that has failed for good.
+/// A stored message to a durable actor.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, expecting = "an object")]
 #[non_exhaustive]
@@ -74,6 +80,9 @@ pub struct StoredLetter {
     pub reminder: Option<String>,
     /// The time at which it was sent, or last retried.
     pub sent: Time,
+    /// The time from which it runs. A dead letter has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub due: Option<Time>,
     /// Number of its attempts.
     pub attempts: u64,
     /// The reason of the last failure.
@@ -97,6 +106,36 @@ pub struct DeadPage {
     pub next_page: Option<String>,
 }
 
+/// A page of the keys of a kind that have a stored state.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
+#[non_exhaustive]
+pub struct KeyPage {
+    /// The keys.
+    pub keys: Vec<String>,
+    /// The [key](super::Request::key) after which the next page begins, unless this is the last.
+    pub next_after: Option<String>,
+}
+
+/// The stored data of one durable actor.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
+#[non_exhaustive]
+pub struct DurableActor {
+    /// The beginning of the state's JSON, if the node allows `messages`.
+    pub state: Option<String>,
+    /// The size of the whole state, or 0 if none is stored.
+    pub state_bytes: u64,
+    /// The first of its reminders, waiting messages and dead letters.
+    pub mail: Vec<StoredLetter>,
+    /// Whether further mail is left out.
+    pub has_more: bool,
+    /// Whether its key is paused.
+    pub is_paused: bool,
+    /// Whether its kind is paused.
+    pub is_kind_paused: bool,
+}
+
 impl DurableKind {
     /// The number of dead letters at which a database stops counting.
     pub const DEAD_MAX: u64 = 10_000;
@@ -111,6 +150,12 @@ impl DurableKind {
     #[must_use]
     pub fn runners(&self) -> Vec<&str> {
         self.nodes.iter().filter(|it| it.runs).map(|it| it.node.as_str()).collect()
+    }
+
+    /// Returns whether the whole kind is paused.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.paused.iter().any(String::is_empty)
     }
 
     /// Returns whether a message has waited too long. It stays due during its own turn.
@@ -143,7 +188,13 @@ impl DurableKind {
 
     /// Adds the row of another node. The later survey counts.
     pub(crate) fn absorb(&mut self, other: &mut Self) {
-        if other.surveyed_ms_ago.unwrap_or(u64::MAX) < self.surveyed_ms_ago.unwrap_or(u64::MAX) {
+        let is_later =
+            other.surveyed_ms_ago.unwrap_or(u64::MAX) < self.surveyed_ms_ago.unwrap_or(u64::MAX);
+        let knows_pauses = |kind: &Self| kind.nodes.iter().any(|it| it.knows_keys);
+        if knows_pauses(other) && (is_later || !knows_pauses(self)) {
+            self.paused = std::mem::take(&mut other.paused);
+        }
+        if is_later {
             (self.dead, self.late_ms) = (other.dead, other.late_ms);
             self.surveyed_ms_ago = other.surveyed_ms_ago;
             self.projections = std::mem::take(&mut other.projections);

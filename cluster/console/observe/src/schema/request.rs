@@ -4,7 +4,7 @@ use serde::de::{Error, Unexpected};
 use serde::{Deserialize, Serialize};
 
 use super::{Time, VERSION, json};
-use crate::durable::Remedy;
+use crate::durable::{KEY_CHANGES, Remedy};
 
 /// A request to an observer. Empty fields select nothing in particular.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -16,7 +16,8 @@ pub struct Request {
     /// One of [`Request::kinds`].
     pub get: String,
     /// Instead of `get`: `leave`, `restart`, `reload`, `remove_voter`, `admit_voter`, `replace_voter`,
-    /// `lead`, `pause_balancing`, `resume_balancing`, `raise_format`, `retry`, `discard`, `grant` or `refuse`.
+    /// `lead`, `pause_balancing`, `resume_balancing`, `raise_format`, `retry`, `discard`, `pause_mail`,
+    /// `resume_mail`, `cancel_mail`, `purge`, `grant` or `refuse`.
     pub change: String,
     /// The beginning of a name or path, a part of an event's text, or a change's target.
     pub name: String,
@@ -25,9 +26,12 @@ pub struct Request {
     /// The node that gets the vote in `replace_voter`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub successor: String,
-    /// The id of the dead letter in `retry` and `discard`, or `all`.
+    /// The id of the message in `retry`, `discard` and `cancel_mail`, or `all`. A whole kind is paused with `all`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub letter: String,
+    /// The key of a durable actor. For `keys`, the one after which the page begins.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub key: String,
     /// The words for the model in `refuse`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
@@ -84,8 +88,11 @@ impl Request {
     /// Returns the subjects that can be requested.
     #[must_use]
     pub fn kinds() -> Vec<&'static str> {
-        [&Self::KINDS[..], &["voters", "entities", "durable", "dead", "approvals", "format"]]
-            .concat()
+        [
+            &Self::KINDS[..],
+            &["voters", "entities", "durable", "dead", "keys", "inspect", "approvals", "format"],
+        ]
+        .concat()
     }
 
     /// Returns a request for the whole answer on a subject.
@@ -140,6 +147,10 @@ impl Request {
         } else if ["retry", "discard"].contains(&&*request.change) && Remedy::of(&request).is_none()
         {
             "`letter` must be the id of a dead letter, or all".to_owned()
+        } else if KEY_CHANGES.contains(&&*request.change) && Remedy::of(&request).is_none() {
+            "the change needs the `key` of an actor, and `cancel_mail` also an id or all as `letter`".to_owned()
+        } else if request.key.len() > 2048 || request.key.contains('\0') {
+            "the key is too long, or contains the character NUL".to_owned()
         } else if request.change == "raise_format" && request.name.parse::<u8>().is_err() {
             "`name` must be the number of a format".to_owned()
         } else if request.letter.len() + request.page.len() > 64 {

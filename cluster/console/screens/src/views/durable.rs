@@ -27,7 +27,7 @@ pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
     let headline = format!("{amount} durable actors{}.", scope(request, answer));
     let detail =
         "A kind is listed if a node runs it, or if it has mail or a projection in the database.";
-    titled(&headline, detail, vec![vec![kinds(data), projections(data)]])
+    titled(&headline, detail, vec![vec![kinds(data), pauses(data), projections(data)]])
 }
 
 pub(super) fn kinds(data: &Data) -> Section {
@@ -53,7 +53,12 @@ fn row(kind: &DurableKind) -> Row {
             runners => list(&runners),
         }),
     ];
-    let link = Request::get(if kind.dead > 0 { "dead" } else { "why" }).named(&kind.name);
+    let subject = match kind.dead {
+        0 if kind.nodes.iter().any(|it| it.knows_keys) => "keys",
+        0 => "why",
+        _ => "dead",
+    };
+    let link = Request::get(subject).named(&kind.name);
     Row { cells, link: Some(link), ..Row::default() }
 }
 
@@ -64,6 +69,10 @@ fn state(kind: &DurableKind) -> Cell {
         Tone::Critical.text("contested")
     } else if kind.runners().is_empty() {
         Tone::Warning.text("not run")
+    } else if kind.is_paused() {
+        Tone::Warning.text("paused")
+    } else if kind.is_late() && !kind.paused.is_empty() {
+        Tone::Warning.text("partly paused")
     } else if kind.is_late() {
         Tone::Warning.text("late")
     } else if kind.nodes.iter().any(|it| it.failing > 0) {
@@ -71,6 +80,19 @@ fn state(kind: &DurableKind) -> Cell {
     } else {
         text("running")
     }
+}
+
+fn pauses(data: &Data) -> Section {
+    let mut rows = data.durable.iter().flat_map(|kind| {
+        kind.paused.iter().map(move |key| {
+            let mut link =
+                Request::get(if key.is_empty() { "keys" } else { "inspect" }).named(&kind.name);
+            link.key.clone_from(key);
+            let key = if key.is_empty() { soft("all keys") } else { text(key) };
+            Row { cells: vec![key, text(&kind.name)], link: Some(link), ..Row::default() }
+        })
+    });
+    Section::table("Pauses", "Key|Kind", &mut rows)
 }
 
 pub(super) fn projections(data: &Data) -> Section {
@@ -134,6 +156,7 @@ pub(super) fn dead(request: &Request, answer: &Answer) -> Screen {
         false => "A dead letter stays in the database until it is retried or discarded.",
     };
     let mut screen = titled(&headline, detail, vec![letters.collect(), all]);
+    screen.choices.push(("Keys".to_owned(), Request::get("keys").named(kind)));
     if let Some(next) = &page.next_page {
         let (word, mut following) = (quoted(kind), request.clone());
         following.page.clone_from(next);
@@ -143,20 +166,24 @@ pub(super) fn dead(request: &Request, answer: &Answer) -> Screen {
     screen
 }
 
-fn facts(letter: &StoredLetter) -> Vec<(String, Cell)> {
-    let bytes = size(letter.message_bytes);
-    let message = match &letter.message {
-        Some(message) if message.ends_with('…') => text(&format!("{message} ({bytes} in all)")),
-        Some(message) => text(message),
-        None => soft(&format!("hidden ({bytes})")),
-    };
+pub(super) fn facts(letter: &StoredLetter) -> Vec<(String, Cell)> {
     let facts = [
         ("Key", Some(text(&letter.key))),
         ("Reminder", letter.reminder.as_deref().map(text)),
         ("Sent", Some(text(&letter.sent.to_string()))),
+        ("Due", letter.due.map(|it| text(&it.to_string()))),
         ("Attempts", Some(figure(letter.attempts))),
-        ("Error", Some(Tone::Warning.text(&letter.error))),
-        ("Message", Some(message)),
+        ("Error", (!letter.error.is_empty()).then(|| Tone::Warning.text(&letter.error))),
+        ("Message", Some(value(letter.message.as_deref(), letter.message_bytes))),
     ];
     facts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}
+
+/// Returns a message or a state, which the node may have cut or hidden.
+pub(super) fn value(json: Option<&str>, bytes: u64) -> Cell {
+    match json {
+        Some(json) if json.ends_with('…') => text(&format!("{json} ({} in all)", size(bytes))),
+        Some(json) => text(json),
+        None => soft(&format!("hidden ({})", size(bytes))),
+    }
 }

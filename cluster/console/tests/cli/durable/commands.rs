@@ -38,7 +38,7 @@ struct Cluster {
 }
 
 #[derive(Debug)]
-struct HourAgo;
+pub(super) struct HourAgo;
 
 impl Clock for HourAgo {
     fn now(&self) -> Duration {
@@ -257,6 +257,8 @@ fn the_status_the_dashboard_and_the_metrics_show_the_database_and_its_mail() {
         |path| std::fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let names = |text: &str| -> BTreeSet<String> {
         let words = text.split(|it: char| !it.is_alphanumeric() && it != '_');
+        let words = words
+            .map(|it| ["_bucket", "_sum", "_count"].into_iter().fold(it, str::trim_end_matches));
         words.filter(|it| it.starts_with("umbel_durable_")).map(str::to_owned).collect()
     };
     let (manual, address) =

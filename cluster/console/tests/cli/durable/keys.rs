@@ -1,0 +1,102 @@
+//! The commands for single actors.
+
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+use umbel::System;
+use umbel::durable::{Durables, Keys, MemoryStore};
+use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
+use umbel_protocol::Identity;
+
+use super::Order;
+use super::commands::HourAgo;
+use crate::support::{DEADLINE, Running, http, run, stderr, stdout, umbel, until_text};
+
+/// A node with 101 orders. That of `ada` is paused, and its payment has waited for an hour.
+struct Shop {
+    node: Node,
+    _runtime: Runtime,
+    directory: TempDir,
+}
+
+impl Shop {
+    fn start(observe: Observe) -> Self {
+        let (runtime, directory) = (Runtime::new().unwrap(), TempDir::new().unwrap());
+        let node = runtime.block_on(async {
+            let store = MemoryStore::new();
+            let earlier = System::builder("earlier").clock(HourAgo).start();
+            let durables = Durables::start(&earlier, store.clone()).await.unwrap();
+            let orders = durables.run::<Order>().await.unwrap().within(DEADLINE);
+            for key in (100..200).map(|it| it.to_string()).chain(["ada".into()]) {
+                orders.get(key).open().await.unwrap();
+            }
+            orders.pause(Keys::One("ada")).await.unwrap();
+            orders.get("ada").pay("card-7".to_owned()).tell().await.unwrap();
+            earlier.shutdown(DEADLINE).await;
+            let identity = Identity::new("shop".parse().unwrap(), "a".parse().unwrap());
+            let node = Node::builder().transport(MemoryNetwork::new().transport(identity));
+            let observe = observe.socket_in(directory.path().join("run"));
+            let node = node.listen("a").observe(observe).start().await.unwrap();
+            Durables::start(node.system(), store).await.unwrap().run::<Order>().await.unwrap();
+            node
+        });
+        Self { node, _runtime: runtime, directory }
+    }
+
+    fn command(&self, line: &str) -> std::process::Command {
+        let mut command = umbel(&line.split(' ').collect::<Vec<_>>());
+        command.env("UMBEL_RUN_DIR", self.directory.path().join("run"));
+        command.arg("--socket").arg(self.node.observer().unwrap().socket().unwrap());
+        command
+    }
+
+    fn until(&self, line: &str, parts: &[&str]) -> String {
+        until_text(parts, || {
+            let output = run(self.command(line));
+            format!("{}{}", stdout(&output), stderr(&output))
+        })
+    }
+}
+
+#[test]
+fn without_permissions_an_actor_shows_no_values_and_takes_no_change() {
+    let shop = Shop::start(Observe::new());
+    for change in
+        ["purge order ada", "cancel order ada --all", "resume order ada", "pause order --all"]
+    {
+        shop.until(&format!("durable {change} --yes order"), &["does not allow"]);
+    }
+    for (form, part) in [("", "hidden"), (" --json", r#""state":null"#)] {
+        let text = shop.until(&format!("durable inspect order ada{form}"), &[part]);
+        assert!(!text.contains("card-7") && !text.contains("is_open"), "{text}");
+    }
+}
+
+#[test]
+fn an_operator_finds_a_paused_actor_cancels_its_mail_and_purges_it() {
+    let shop =
+        Shop::start(Observe::new().allow(Permission::DeadLetters).allow(Permission::Messages));
+    shop.until("durable", &["Some durable actors order are paused", "partly paused", "ada"]);
+    shop.until("durable keys order", &["100 keys", "--after='199'"]);
+    shop.until("durable keys order --after=199", &["1 key of", "ada"]);
+    shop.until("durable inspect order ada", &["is_open", "card-7", "this key"]);
+    shop.until("durable pause order  --yes order", &["needs the `key`"]);
+    shop.until("durable pause order --all --yes order", &["Paused the mail to all"]);
+    shop.until("status", &["The durable actors order are paused"]);
+    shop.until("durable resume order --all --yes order", &["Ended the pause"]);
+
+    let mut dashboard = Running::start(shop.command("dashboard --json --listen 127.0.0.1:0"));
+    let line: serde_json::Value = dashboard.line("url").parse().unwrap();
+    let url = &line["url"].as_str().unwrap()["http://".len()..];
+    let (address, token) = url.split_once("/?token=").unwrap();
+    let headers = ["host: localhost", &format!("authorization: Bearer {token}")];
+    let page = |view: &str| http(address, &format!("GET /{view}"), (&headers, ""));
+    until_text(&["key=100", "Pause all", "Open a key"], || page("keys?name=order"));
+    until_text(&["card-7", "Purge", "Resume"], || page("inspect?name=order&key=ada"));
+    http(address, "POST /change", (&headers, "change=purge&name=order&key=100&confirm=order"));
+    shop.until("durable inspect order 100", &["none is stored"]);
+
+    shop.until("durable cancel order ada -5 --yes order", &["has no message -5"]);
+    shop.until("durable cancel order ada --all --yes order", &["Cancelled 1 message"]);
+    shop.until("durable purge order ada --yes order", &["Purged the actor ada of order."]);
+    shop.until("durable inspect order ada --json", &[r#""state_bytes":0"#, r#""is_paused":false"#]);
+}
