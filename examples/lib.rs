@@ -93,6 +93,8 @@ pub mod pages {
     pub mod durable_jobs {}
     #[doc = include_str!("../docs/guides/durable-messages.md")]
     pub mod durable_messages {}
+    #[doc = include_str!("../docs/operations/one-durable-actor.md")]
+    pub mod one_durable_actor {}
     #[doc = include_str!("../docs/guides/ending-actors.md")]
     pub mod ending_actors {}
     #[doc = include_str!("../docs/guides/from-ractor.md")]
