@@ -63,14 +63,14 @@ pub(super) fn actor(request: &Request, answer: &Answer) -> Screen {
         let sort = if letter.due.is_some() { "Message" } else { "Dead letter" };
         let facts = facts(letter).into_iter().filter(|(name, _)| name != "Key").collect();
         sections.push(Section {
-            actions: actions(request, answer, &[["Cancel", "cancel_mail", &letter.id]]),
+            actions: actions(request, answer, &[["Cancel message", "cancel_mail", &letter.id]]),
             ..Section::new(&format!("{sort} {}", letter.id), Body::Facts(facts))
         });
     }
     let more = if actor.has_more { "at least " } else { "" };
     let mail = count(actor.mail.len() as u64, "stored message");
     let headline = format!("The actor {} of {} has {more}{mail}.", request.key, request.name);
-    let detail = "A node shows states and messages only if it allows `messages`.";
+    let detail = "A node shows states and messages only if its permissions allow that.";
     let mut screen = titled(&headline, detail, vec![sections]);
     screen.choices.push(("Keys".to_owned(), Request::get("keys").named(&request.name)));
     screen
