@@ -5,12 +5,14 @@
 //! | [`SqlStore`] | opening a database for durable actors |
 //! | [`SqlStore::tell_in`] | a message that commits with your own SQL |
 //! | [`SqlStore::project`], [`SqlStore::follow`] | tables of your own that follow the events of a kind |
+//! | [`SqlStore::copy`] | moving a store from SQLite to PostgreSQL |
 //!
 //! Both databases get lists as JSON, so the number of statements does not depend on the number of rows.
 
 mod additions;
 mod arguments;
 mod calls;
+mod copy;
 mod error;
 mod lock;
 mod native;
@@ -24,6 +26,7 @@ mod sqlite;
 mod statement;
 mod store;
 
+pub use self::copy::{Copied, CopyError, CopyOptions};
 pub use self::error::OpenStoreError;
 pub use self::projection::{ProjectError, Projected};
 pub use self::store::SqlStore;

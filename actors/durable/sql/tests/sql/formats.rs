@@ -77,7 +77,7 @@ pub(crate) async fn load_2(site: &Site) {
     site.execute(CHANGES_2).await;
 }
 
-async fn load_1(site: &Site) {
+pub(crate) async fn load_1(site: &Site) {
     match site.file("") {
         Some(_) => site.execute(SQLITE_1).await,
         None => site.load(POSTGRES_1).await,
@@ -100,7 +100,7 @@ async fn fill(store: &SqlStore) {
     store.tell_in(&mut connection, bob.deposit(8)).await.unwrap();
 }
 
-async fn check(site: &Site, store: &SqlStore) {
+pub(crate) async fn check(site: &Site, store: &SqlStore) {
     let projected = store.project::<Account>("report", async |_, page| {
         assert_eq!((&*page.events[0].key, page.events[0].decode::<i64>()?), ("ada", 20));
         Ok(())

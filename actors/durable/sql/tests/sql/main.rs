@@ -20,6 +20,7 @@ macro_rules! on {
 mod account;
 mod backlogs;
 mod calls;
+mod copies;
 mod dice;
 mod formats;
 mod locks;
