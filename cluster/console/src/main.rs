@@ -2,6 +2,7 @@
 
 mod certs;
 mod demo;
+mod durable;
 mod failure;
 mod logging;
 mod manual;
@@ -164,7 +165,7 @@ enum Command {
     Format(umbel_screens::FormatTool),
     /// List the kinds of durable actors; list, retry or discard their dead letters
     #[command(after_help = DURABLE_HELP)]
-    Durable(umbel_screens::DurableTool),
+    Durable(durable::DurableArgs),
     /// List the calls of agents that wait for a person; grant or refuse one
     #[command(after_help = APPROVALS_HELP)]
     Approvals(umbel_screens::ApprovalTool),
@@ -241,9 +242,7 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
             Command::Format(tool) => {
                 Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
             }
-            Command::Durable(tool) => {
-                Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
-            }
+            Command::Durable(args) => durable::run(args).await.map(done),
             Command::Approvals(tool) => {
                 Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
             }

@@ -5,6 +5,7 @@ mod approvals;
 mod certificates;
 mod certs;
 mod configuration;
+mod copy;
 mod dashboard;
 mod demo;
 mod durable;
