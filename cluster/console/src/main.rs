@@ -130,8 +130,9 @@ Examples:
   umbel durable pause order o-17            its mail waits until `resume`
   umbel durable purge order o-17            nothing of it stays in the database
 
-A node that has the database makes each change, if its program allows `Permission::DeadLetters`. Messages
-and states can hold the data of users, so a node shows them only if it allows `Permission::Messages`.";
+A node that has the database retries and discards if its program allows `Permission::DeadLetters`, and makes
+the other changes if it allows `Permission::Durable`. Messages and states can hold the data of users, so they
+need `Permission::Messages` and `Permission::States`.";
 
 const APPROVALS_HELP: &str = "\
 Examples:

@@ -99,7 +99,7 @@ impl Observer {
             (change, _)
                 if ["retry", "discard"].contains(&change) || KEY_CHANGES.contains(&change) =>
             {
-                match self.find_durable(request, &peering, Permission::DeadLetters).await {
+                match self.find_durable(request, &peering, Remedy::permission(change)).await {
                     Ok(node) => node,
                     Err(why) => return Data::refusal(format!("nothing was changed: {why}")),
                 }
@@ -156,7 +156,7 @@ impl Observer {
         let (steering, remedy) = (Steering::of(request), Remedy::of(request));
         let needed = match (&steering, &remedy) {
             (Some(steering), _) => steering.permission().name(),
-            (_, Some(_)) => Permission::DeadLetters.name(),
+            (_, Some(_)) => Remedy::permission(change).name(),
             _ if is_decision(request) => Permission::Approvals.name(),
             _ => change,
         };

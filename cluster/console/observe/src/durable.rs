@@ -168,7 +168,9 @@ impl Observer {
 
     /// Has one node read dead letters, keys or an actor.
     pub(crate) async fn read_store(&self, request: &Request, peering: &Peering) -> Data {
-        let node = match self.find_durable(request, peering, Permission::Messages).await {
+        let wanted =
+            if request.get == "inspect" { Permission::States } else { Permission::Messages };
+        let node = match self.find_durable(request, peering, wanted).await {
             Ok(node) => node,
             Err(why) => return Data::refusal(why),
         };

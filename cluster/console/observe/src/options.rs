@@ -32,9 +32,8 @@ pub enum Permission {
     /// `umbel balancing`: while the node leads the voters, it pauses and resumes the moves for balance.
     Balancing,
     /// `umbel durable retry` and `discard`: the node retries and deletes dead letters of durable actors.
-    /// It also carries out `pause`, `resume`, `cancel` and `purge`.
     DeadLetters,
-    /// `umbel durable dead` and `inspect`: the node also shows stored messages and states. They can hold the
+    /// `umbel durable dead` and `inspect`: the node also shows stored messages. They can hold the
     /// data of users.
     Messages,
     /// `umbel approvals`: the node shows the calls of its agents that wait for a person, with their
@@ -42,6 +41,10 @@ pub enum Permission {
     Approvals,
     /// `umbel format raise`: the node raises the format of the ownership table, which cannot be undone.
     Format,
+    /// `umbel durable inspect`: the node also shows the states of durable actors.
+    States,
+    /// `umbel durable pause`, `resume`, `cancel` and `purge`: the node stops and deletes the mail and the data of durable actors.
+    Durable,
 }
 
 impl Observe {
@@ -85,6 +88,8 @@ impl Permission {
             Self::Messages => "messages",
             Self::Approvals => "approvals",
             Self::Format => "format",
+            Self::States => "states",
+            Self::Durable => "durable",
         }
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn shown_key(key: &str) -> String {
 impl Observer {
     /// Answers `keys` or `inspect`. This node decides whether states and messages leave it.
     pub(crate) async fn keys_here(&self, request: &Request) -> Data {
-        let has_values = self.options.allowed.contains(&Permission::Messages);
+        let allowed = self.options.allowed.clone();
         let found = self.durable_view(&request.name);
         let (key, is_list) = (request.key.clone(), request.get == "keys");
         let read = self.on_application(Box::pin(async move {
@@ -34,7 +34,7 @@ impl Observer {
             if is_list {
                 data.keys = Some(page(&*view, &kind, &key).await?);
             } else {
-                data.inspected = Some(actor(&view.inspect(&kind, &key).await?, has_values));
+                data.inspected = Some(actor(&view.inspect(&kind, &key).await?, &allowed));
             }
             Ok(data)
         }));
@@ -56,11 +56,14 @@ async fn page(view: &dyn DurableView, kind: &str, after: &str) -> Result<KeyPage
     Ok(KeyPage { keys: keys.iter().map(|it| shown_key(it)).collect(), next_after })
 }
 
-fn actor(stored: &Inspected, has_values: bool) -> DurableActor {
+fn actor(stored: &Inspected, allowed: &[Permission]) -> DurableActor {
+    let has_messages = allowed.contains(&Permission::Messages);
     let state = stored.state.as_deref();
-    let mail = stored.mail.iter().map(|it| shown(it, has_values, TEXT_BYTES_MAX)).collect();
+    let mail = stored.mail.iter().map(|it| shown(it, has_messages, TEXT_BYTES_MAX)).collect();
     DurableActor {
-        state: state.filter(|_| has_values).map(|it| clean_within(it, STATE_BYTES_MAX)),
+        state: state
+            .filter(|_| allowed.contains(&Permission::States))
+            .map(|it| clean_within(it, STATE_BYTES_MAX)),
         state_bytes: state.map_or(0, str::len) as u64,
         mail,
         has_more: stored.has_more,

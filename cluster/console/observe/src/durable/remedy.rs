@@ -4,6 +4,7 @@ use futures_util::future::BoxFuture;
 use umbel_actors::__private::inspect::durable::Control;
 
 use crate::observer::Observer;
+use crate::options::Permission;
 use crate::schema::Request;
 use crate::text::{clean, count, quoted};
 
@@ -29,6 +30,11 @@ pub(crate) struct Letters {
 }
 
 impl Remedy {
+    /// Returns the permission that the change of this name needs.
+    pub(crate) fn permission(change: &str) -> Permission {
+        if KEY_CHANGES.contains(&change) { Permission::Durable } else { Permission::DeadLetters }
+    }
+
     /// Returns `None` if the request is for another kind of change, or does not say which rows it means.
     pub(crate) fn of(request: &Request) -> Option<Self> {
         let control = match (&*request.change, request.key.is_empty(), &*request.letter) {

@@ -122,7 +122,7 @@ pub struct KeyPage {
 #[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct DurableActor {
-    /// The beginning of the state's JSON, if the node allows `messages`.
+    /// The beginning of the state's JSON, if the node allows `states`.
     pub state: Option<String>,
     /// The size of the whole state, or 0 if none is stored.
     pub state_bytes: u64,

@@ -79,7 +79,7 @@ pub(super) fn actor(request: &Request, answer: &Answer) -> Screen {
 /// Returns the changes of the request's actor, if a node allows them. Each has a label, a name and a `letter`.
 fn actions(request: &Request, answer: &Answer, changes: &[[&str; 3]]) -> Vec<(String, Request)> {
     let data = &answer.data;
-    let is_allowed = data.members.iter().any(|it| allows(data, &it.node, "dead_letters"));
+    let is_allowed = data.members.iter().any(|it| allows(data, &it.node, "durable"));
     let action = |&[label, change, letter]: &[&str; 3]| {
         let mut change = Request::change(change, &request.name).on(&request.node);
         (change.confirm, change.letter) = (String::new(), letter.to_owned());

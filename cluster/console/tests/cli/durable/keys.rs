@@ -59,7 +59,7 @@ impl Shop {
 
 #[test]
 fn without_permissions_an_actor_shows_no_values_and_takes_no_change() {
-    let shop = Shop::start(Observe::new());
+    let shop = Shop::start(Observe::new().allow(Permission::DeadLetters));
     for change in
         ["purge order ada", "cancel order ada --all", "resume order ada", "pause order --all"]
     {
@@ -73,8 +73,12 @@ fn without_permissions_an_actor_shows_no_values_and_takes_no_change() {
 
 #[test]
 fn an_operator_finds_a_paused_actor_cancels_its_mail_and_purges_it() {
-    let shop =
-        Shop::start(Observe::new().allow(Permission::DeadLetters).allow(Permission::Messages));
+    let shop = Shop::start(
+        Observe::new()
+            .allow(Permission::Durable)
+            .allow(Permission::States)
+            .allow(Permission::Messages),
+    );
     shop.until("durable", &["Some durable actors order are paused", "partly paused", "ada"]);
     shop.until("durable keys order", &["100 keys", "--after='199'"]);
     shop.until("durable keys order --after=199", &["1 key of", "ada"]);
