@@ -52,7 +52,7 @@ struct Release {
     drained_at: Option<Instant>,
     /// The time since which only commits are left.
     idle_at: Option<Instant>,
-    had_turns: bool,
+    has_lost_turns: bool,
     is_cut_off: bool,
     waiters: Vec<oneshot::Sender<bool>>,
 }
@@ -138,7 +138,7 @@ impl Releases {
                 return true;
             }
             for waiter in release.waiters.drain(..) {
-                let _ = waiter.send(!(release.is_cut_off && release.had_turns));
+                let _ = waiter.send(!release.has_lost_turns);
             }
             false
         });
@@ -158,7 +158,7 @@ impl Release {
             is_closed: false,
             drained_at: None,
             idle_at: None,
-            had_turns: false,
+            has_lost_turns: false,
             is_cut_off: false,
             waiters: Vec::new(),
         }
@@ -173,7 +173,6 @@ impl Release {
         turn_within: Duration,
         now: Instant,
     ) -> Instant {
-        self.had_turns = true;
         // Long calls could overlap for ever.
         let closes_at = self.drained_at.map_or(self.until, |it| self.until.min(it + turn_within));
         if now >= closes_at {
@@ -222,6 +221,7 @@ impl Release {
         self.close(engine, shard);
         if now >= end && engine.has(shard) {
             self.is_cut_off = true;
+            self.has_lost_turns = engine.has_open_turns(shard);
             engine.release(shard, Duration::ZERO);
         }
         end

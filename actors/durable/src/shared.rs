@@ -23,7 +23,7 @@ pub(crate) struct Shared {
     pub(crate) probe: Option<Arc<dyn Probe>>,
     pub(crate) health: Arc<Health>,
     pub(crate) isolation: Arc<Isolation>,
-    /// That option of each kind that runs on this node, in milliseconds.
+    /// The option `keep_answers` of each kind that runs on this node, in milliseconds.
     pub(crate) keep_answers: Mutex<BTreeMap<&'static str, i64>>,
     /// For each shard, the number of the last tell that a caller on this node has stored itself.
     pub(crate) inserted: [tokio::sync::Mutex<u64>; SHARDS],

@@ -167,7 +167,7 @@ enum Command {
     /// Show the format of the ownership table, or raise it after an upgrade
     #[command(after_help = FORMAT_HELP)]
     Format(umbel_screens::FormatTool),
-    /// List the kinds of durable actors; list, retry or discard their dead letters
+    /// List, inspect, pause and purge durable actors; handle dead letters; copy a store
     #[command(after_help = DURABLE_HELP)]
     Durable(durable::DurableArgs),
     /// List the calls of agents that wait for a person; grant or refuse one

@@ -84,6 +84,12 @@ impl Client {
         if search.after.is_none() && !search.reads.is_multiple_of(SEARCH_ONE_IN) {
             return Ok(Found::NotYet);
         }
+        if let Some((id, _)) = &tell.once
+            && self.receipt(&tell.key, id).await?.is_none()
+        {
+            let why = "the stored call was purged, or its id has expired, so a repetition would run it anew";
+            return Ok(Found::Answer(Err(Unknown(why.into()))));
+        }
         let shard = shard_of(&tell.key);
         let after = search.after.or(Some(Place { shard, due: NEVER, n: i64::MIN }));
         // Most shards have no dead letter, and the page would bring those of the next ones.

@@ -13,6 +13,7 @@ use super::batch::{BATCH_TURNS_MAX, Done};
 use super::ending::Ending;
 use super::reading::heads_of;
 use super::shard::MOVING;
+use super::suspects::unfinished;
 use super::{Engine, Note, Output};
 use crate::DurableError::{Failed, Unknown, Unreadable};
 use crate::limits::{LARGE_STATE_BYTES, reason};
@@ -133,8 +134,9 @@ impl Engine {
         if self.suspects.unwritten().next().is_some() {
             return Some(Call::Mark(self.suspects.take_writes()));
         }
-        let rate =
-            self.rate.as_ref().filter(|_| self.ready.with_mail() > 0 && self.has_free_turn())?;
+        let rate = self.rate.as_ref().filter(|_| {
+            self.ready.with_mail() > 0 && self.has_free_turn() && !self.isolation.is_closed()
+        })?;
         let starts = rate.wanted(self.letters.count, self.now.instant)?;
         Some(Call::Reserve { starts, interval: rate.interval })
     }
@@ -409,6 +411,10 @@ impl Engine {
                 self.watch(asked.until);
             }
             self.activate(&key).put_back(job);
+        }
+        // A suspect must not keep its room while it waits behind mail that needs that room.
+        if self.activate(&key).letters().any(|it| unfinished(&it.mail) > 0) {
+            self.drop_letters(&key);
         }
         // The caller of the same tell may have stored it, so its receipt is read once more.
         if let Job::Request(asked) = &mut done.job

@@ -93,7 +93,7 @@ impl Engine {
             erasure.after = next.unwrap_or_default();
             erasure.parts = &erasure.parts[usize::from(next.is_none())..];
         }
-        if erasure.parts.is_empty() {
+        if erasure.parts.is_empty() || step.which != Which::All && mail > 0 {
             let answer = Outcome::Answered(erasure.mail.to_string().into());
             self.end_erasure(erasure, answer);
         } else {
@@ -126,9 +126,7 @@ impl Engine {
                 asked.unsought = asked.request.after;
             }
         }
-        for letter in take(&mut actor.mail) {
-            self.settle(letter, Outcome::Later(String::new()));
-        }
+        self.drop_letters(&key);
         let shard = &mut self.shards[usize::from(shard_of(&key))];
         (shard.wants_mail, shard.wants_lookup) = (true, true);
         self.settle(job, outcome);

@@ -23,6 +23,8 @@ impl Engine {
             let waits = self.pending.iter().any(|it| it.needs_rows() && it.job.key() == key);
             if let Some(actor) = self.actor(key).filter(|it| waits && !it.is_locked) {
                 actor.is_locked = true;
+                self.drop_letters(key);
+                self.suspects.free(key);
                 self.note(Note::Locked(key.clone()));
             }
         }

@@ -143,6 +143,13 @@ impl Engine {
         }
     }
 
+    /// Drops the waiting mail of an actor from the memory. A later read brings it again.
+    pub(super) fn drop_letters(&mut self, key: &Arc<str>) {
+        for letter in take(&mut self.activate(key).mail) {
+            self.settle(letter, Outcome::Later(String::new()));
+        }
+    }
+
     fn drop_paused(&mut self, keys: &BTreeSet<Arc<str>>) {
         let is_paused = |key: &str| keys.contains(ALL_KEYS) || keys.contains(key);
         for number in shards().filter(|_| !keys.is_empty()) {

@@ -82,6 +82,12 @@ impl Engine {
         self.shards[usize::from(number)].actors.values().filter(|it| it.running.is_some()).count()
     }
 
+    /// Returns whether a shard has turns that run, or that have acted outside and are not committed.
+    pub(crate) fn has_open_turns(&self, number: u8) -> bool {
+        let mut actors = self.shards[usize::from(number)].actors.values();
+        actors.any(|it| it.running.is_some() || !self.profile.is_pure && it.uncommitted > 0)
+    }
+
     /// Starts no further turn in a shard, and ends its grant when the running ones are committed.
     /// A further call can shorten the time.
     pub(crate) fn release(&mut self, number: u8, within: Duration) {

@@ -31,7 +31,7 @@ pub(super) struct Suspects {
     unwritten: BTreeMap<Place, (i64, Option<Arc<str>>)>,
     /// The mark of the letter that waits to be alone.
     deferred: Option<NewError>,
-    /// Those whose turns have not begun.
+    /// The marked letters whose turns have not begun.
     pub(super) starting: BTreeSet<Place>,
     /// The actors whose next letter has found no room.
     waiting: BTreeSet<Arc<str>>,
@@ -43,7 +43,7 @@ pub(super) struct Suspects {
 struct Mark {
     key: Arc<str>,
     is_written: bool,
-    _permits: [Permit; 2],
+    permits: Vec<Permit>,
 }
 
 impl Suspects {
@@ -83,6 +83,13 @@ impl Suspects {
         }
     }
 
+    /// Frees the room of an actor whose marked turns have ended, and cannot be committed yet.
+    pub(super) fn free(&mut self, key: &str) {
+        for mark in self.marks.values_mut().filter(|it| *it.key == *key) {
+            mark.permits.clear();
+        }
+    }
+
     /// Makes the engine try again soon.
     pub(super) fn retry(&mut self, now: Instant) {
         self.retry_at.get_or_insert(now + RETRY_INTERVAL);
@@ -116,8 +123,11 @@ impl Engine {
             self.suspects.retry(self.now.instant);
             return false;
         };
-        let mark =
-            Mark { key: mail.key.clone(), is_written: false, _permits: [permit, isolation.turn()] };
+        let mark = Mark {
+            key: mail.key.clone(),
+            is_written: false,
+            permits: vec![permit, isolation.turn()],
+        };
         self.suspects.marks.insert(letter.place(), mark);
         self.suspects.starting.insert(letter.place());
         let error = Some(format!("{error}{MARK}{}", turns + 1).into());

@@ -92,7 +92,12 @@ impl DurableView for Shared {
                 }
             };
             let client = Client::new(self.clone(), known(&self, &kind)?);
-            let result = client.erase(&key, scope, CHANGE_WITHIN).await;
+            // A purge counts the state too, so that an operator learns of a mistyped key.
+            let before =
+                bounded(READ_WITHIN, Box::pin(Shared::inspect(&self, client.kind, &key))).await;
+            let before = before.map_err(|why| format!("nothing was changed: {why}"))?;
+            let states = u64::from(scope == Scope::Actor && before.state.is_some());
+            let result = client.erase(&key, scope, CHANGE_WITHIN).await.map(|mail| mail + states);
             self.health.changed.notify_one();
             result.map_err(|why| match why.was_not_handled() {
                 true => format!("nothing was changed: {why}"),

@@ -207,3 +207,25 @@ async fn a_store_without_queues_refuses_order_rates_and_pauses() {
     }
     assert!(durables.actors::<Hook>().pause(Keys::All).await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_ask_that_waits_for_a_tell_learns_of_its_purge() {
+    let stage = Stage::new().await;
+    let job = || vec![Sleep(20 * SECOND)];
+    stage.actors.tell_once("a", "id", job()).await.unwrap();
+    let purge = async {
+        sleep(SECOND).await;
+        stage.actors.purge("a").await.unwrap();
+    };
+    let (answer, ()) = tokio::join!(stage.actors.ask_once("a", "id", job()), purge);
+    assert!(answer.unwrap_err().to_string().contains("purged"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_is_not_clean_if_a_finished_job_cannot_be_committed() {
+    let stage = Stage::new().await;
+    stage.actors.tell("a", vec![Sleep(5 * SECOND)]).await.unwrap();
+    until(|| !stage.runs("a").is_empty()).await;
+    stage.bench.faults.lock().is_down = true;
+    assert!(!stage.system.shutdown(60 * SECOND).await.is_clean());
+}

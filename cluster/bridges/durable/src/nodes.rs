@@ -51,7 +51,7 @@ struct Nodes {
 struct Known {
     kinds: BTreeMap<&'static str, Entities<Shard>>,
     searched: BTreeMap<&'static str, Instant>,
-    /// The kinds whose declaration has begun, and has not succeeded.
+    /// The kinds whose declaration has begun, and has not accepted this node's database.
     undeclared: BTreeSet<&'static str>,
 }
 
@@ -82,8 +82,14 @@ impl Nodes {
         let options = EntityOptions::with_resources((inbox.clone(), self.keys.clone()));
         let options = options.shards(SHARDS as u16).remember(self.keys.clone()).end_with_lease();
         self.known.lock().undeclared.insert(kind);
-        let shards = self.owned.entities_with(&name(kind), options).await?;
-        self.known.lock().undeclared.remove(kind);
+        let shards = self.owned.entities_with(&name(kind), options).await;
+        if !matches!(
+            shards,
+            Err(OwnershipError::Unknown | OwnershipError::Invalid { what: DATABASE, .. })
+        ) {
+            self.known.lock().undeclared.remove(kind);
+        }
+        let shards = shards?;
         self.known.lock().kinds.insert(kind, shards);
         Ok(())
     }

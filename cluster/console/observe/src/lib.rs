@@ -5,8 +5,8 @@
 //! short history, and answers [`Request`](schema::Request)s on a local socket, one JSON object a
 //! line. For each request it asks the observers of the linked nodes, and merges their answers.
 //!
-//! No message of an application passes through this crate, except the dead letters of durable actors on
-//! a node that allows [`Permission::Messages`], and the calls of agents on one that allows
+//! No message of an application passes through this crate, except the stored mail and states of durable actors on
+//! a node that allows [`Permission::Messages`] or [`Permission::States`], and the calls of agents on one that allows
 //! [`Permission::Approvals`].
 
 mod actors;

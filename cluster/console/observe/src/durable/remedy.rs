@@ -43,6 +43,7 @@ impl Remedy {
             ("cancel_mail", false, "all") => Control::Cancel(None),
             ("cancel_mail", false, id) => Control::Cancel(Some(id.parse().ok()?)),
             ("purge", false, "") => Control::Purge,
+            (_, false, _) => return None,
             _ => return Letters::of(request).map(Self::Letters),
         };
         Some(Self::Actor(request.key.clone(), control))
@@ -125,7 +126,7 @@ fn actors(key: &str) -> String {
     if key.is_empty() { "all actors".to_owned() } else { format!("the actor {}", clean(key)) }
 }
 
-/// Describes the outcome of a change that has deleted this number of messages.
+/// Describes the outcome of a change that has deleted this number of messages and states.
 fn result(target: &str, control: Control, deleted: u64) -> Result<String, String> {
     Ok(match control {
         Control::Pause => format!("Paused the mail to {target}."),
@@ -134,6 +135,9 @@ fn result(target: &str, control: Control, deleted: u64) -> Result<String, String
             return Err(format!("{target} has no message {id}"));
         }
         Control::Cancel(_) => format!("Cancelled {} to {target}.", count(deleted, "message")),
+        Control::Purge if deleted == 0 => {
+            format!("Purged {target}, which had no state and no mail. Check that the key is right.")
+        }
         Control::Purge => format!("Purged {target}."),
     })
 }

@@ -78,7 +78,7 @@ pub struct StoredLetter {
     pub key: String,
     /// The name, if the message is a reminder.
     pub reminder: Option<String>,
-    /// The time at which it was sent, or last retried.
+    /// The time at which it was sent, or at which a failed reminder was first due.
     pub sent: Time,
     /// The time from which it runs. A dead letter has none.
     #[serde(skip_serializing_if = "Option::is_none")]
