@@ -64,7 +64,7 @@ async fn one_connection(site: &Site) -> SqlStore {
 on!(postgres: a_long_backlog_adds_few_buffers_to_a_read);
 async fn a_long_backlog_adds_few_buffers_to_a_read(site: &Site) {
     let store = one_connection(site).await;
-    let run = async |sql| drop(store.database().pool().execute(sql).await.unwrap());
+    let run = async |sql| _ = store.database().pool().execute(sql).await.unwrap();
     run("ALTER TABLE umbel_mail SET (autovacuum_enabled = off)").await;
     let measure = async |id| {
         let before = buffers(&store).await;

@@ -2,6 +2,7 @@ use super::*;
 
 fn row(node: &str, runs: bool, (dead, late_ms, surveyed_ms_ago): (u64, u64, u64)) -> DurableKind {
     DurableKind {
+        paused: Vec::new(),
         name: "order".to_owned(),
         dead,
         late_ms,
@@ -107,8 +108,9 @@ fn a_page_of_the_worst_texts_leaves_room_in_an_answer() {
     let text = || Arc::from("\"".repeat(1 << 20));
     let (key, reminder, error, message) = (text(), Some(text()), text(), text());
     let (id, sent, attempts) = (i64::MIN, u64::MAX, u64::MAX);
-    let letter = Letter { id, key, reminder, sent, attempts, error, message };
+    let letter = Letter { id, key, reminder, sent, due: None, attempts, error, message };
     assert!(
-        20 * crate::schema::json(&shown(&letter, true)).len() < crate::schema::ANSWER_BYTES_MAX / 2
+        20 * crate::schema::json(&shown(&letter, true, LETTER_TEXT_BYTES_MAX)).len()
+            < crate::schema::ANSWER_BYTES_MAX / 2
     );
 }
