@@ -184,7 +184,8 @@ fn every_mutant_of_leases_is_caught_by_its_invariant() {
             _ => "one-holder",
         };
         let scenario = leases.mutant(&mutant).expect("it has it");
-        let seed = (0..500).find(|seed| {
+        // About one seed in 120 shows `IgnoredPause`.
+        let seed = (0..1000).find(|seed| {
             let outcome = scenario.run_once(*seed, &Options::default());
             outcome.violations.iter().any(|one| one.invariant == invariant)
         });
