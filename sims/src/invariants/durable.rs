@@ -124,6 +124,10 @@ impl Ledger {
             }
             Step::Dropped { turn } => _ = self.running.remove(&turn),
             Step::Ended { turn, cause, is_handled, writes, change, mail, forgotten, events } => {
+                // A repetition ends without a turn. It begins one later if the store rejects the first call.
+                if let probe::Cause::Request(request) = cause {
+                    self.fairness.returned(kind, request);
+                }
                 let running = self.running.remove(&turn);
                 let earliest = running.as_ref().map_or(now, |it| it.since.min(now));
                 let ended = Turn {
