@@ -33,10 +33,12 @@ pub(super) fn list(request: &Request, answer: &Answer) -> Screen {
     if let Some(next) = &page.next_after {
         screen.choices.push(("Next page".to_owned(), about("keys", next)));
         // `quoted` may shorten its text, and a page needs the whole key.
-        let word = next.replace('\'', r"'\''");
+        let is_plain = next.chars().all(|it| it.is_ascii_alphanumeric() || "-_.@".contains(it));
+        let word =
+            if is_plain { next.clone() } else { format!("'{}'", next.replace('\'', r"'\''")) };
         screen
             .gaps
-            .push(format!("More follow: umbel durable keys {} --after='{word}'", quoted(kind)));
+            .push(format!("More follow: umbel durable keys {} --after={word}", quoted(kind)));
     }
     screen
 }

@@ -80,7 +80,7 @@ fn an_operator_finds_a_paused_actor_cancels_its_mail_and_purges_it() {
             .allow(Permission::Messages),
     );
     shop.until("durable", &["Some durable actors order are paused", "partly paused", "ada"]);
-    shop.until("durable keys order", &["100 keys", "--after='199'"]);
+    shop.until("durable keys order", &["100 keys", "--after=199"]);
     shop.until("durable keys order --after=199", &["1 key of", "ada"]);
     shop.until("durable inspect order ada", &["is_open", "card-7", "this key"]);
     shop.until("durable pause order  --yes order", &["needs the `key`"]);
