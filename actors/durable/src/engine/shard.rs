@@ -82,7 +82,7 @@ impl Engine {
         self.shards[usize::from(number)].actors.values().filter(|it| it.running.is_some()).count()
     }
 
-    /// Returns whether a shard has turns that run, or that have acted outside and are not committed.
+    /// Returns whether a shard has turns that run, or impure turns whose writes are not committed.
     pub(crate) fn has_open_turns(&self, number: u8) -> bool {
         let mut actors = self.shards[usize::from(number)].actors.values();
         actors.any(|it| it.running.is_some() || !self.profile.is_pure && it.uncommitted > 0)

@@ -21,6 +21,9 @@ use crate::store::{Listing, NEVER, Place, SHARDS, StoreError, Stored, Waiting, W
 /// The time after which a change counts as unanswered. The observer waits a little longer.
 const CHANGE_WITHIN: Duration = Duration::from_secs(25);
 
+/// The time for the read before a purge, which goes on without its result.
+const LOOK_WITHIN: Duration = Duration::from_secs(2);
+
 /// The number of dead letters on a page.
 const PAGE: usize = 20;
 
@@ -93,10 +96,10 @@ impl DurableView for Shared {
             };
             let client = Client::new(self.clone(), known(&self, &kind)?);
             // A purge counts the state too, so that an operator learns of a mistyped key.
-            let before =
-                bounded(READ_WITHIN, Box::pin(Shared::inspect(&self, client.kind, &key))).await;
-            let before = before.map_err(|why| format!("nothing was changed: {why}"))?;
-            let states = u64::from(scope == Scope::Actor && before.state.is_some());
+            let before = bounded(LOOK_WITHIN, Box::pin(Shared::inspect(&self, client.kind, &key)));
+            let states = u64::from(
+                scope == Scope::Actor && !before.await.is_ok_and(|it| it.state.is_none()),
+            );
             let result = client.erase(&key, scope, CHANGE_WITHIN).await.map(|mail| mail + states);
             self.health.changed.notify_one();
             result.map_err(|why| match why.was_not_handled() {
