@@ -5,6 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::actors::Actors;
 use crate::durable::Durable;
+use crate::json::unmarked;
 use crate::limits::{duration, millis};
 use crate::shared::Shared;
 use crate::store::{Listing, Place, StoreError, Stored, Waiting, Which, shards};
@@ -86,7 +87,7 @@ fn dead_letter(waiting: Waiting) -> DeadLetter {
     DeadLetter {
         id: mail.id,
         key: mail.key,
-        message: mail.message,
+        message: unmarked(&mail.message).into(),
         name: mail.name,
         sent: UNIX_EPOCH + duration(mail.sent),
         attempts: mail.attempts,

@@ -1,6 +1,7 @@
 //! The encoding of values. It fails wherever a value would not come back as it was.
 
 mod aliases;
+mod buffering;
 mod difference;
 mod merge;
 mod tree;
@@ -8,6 +9,7 @@ mod unread;
 mod wide;
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -20,6 +22,8 @@ use umbel_actors::__private::lossless::{Issue, Issues, Null};
 use umbel_actors::__private::rendezvous::{mixed, place};
 use umbel_actors::supervision::__private::contained;
 
+pub(crate) use self::buffering::unmarked;
+use self::buffering::{Watched, is_marked, marked_if};
 use self::unread::{Comparison, Copier};
 pub(crate) use self::wide::edit_as_value;
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
@@ -38,6 +42,8 @@ struct Ignored {
     top: BTreeSet<String>,
     /// The path of the last other one.
     deep: Option<String>,
+    /// True if serde may have dropped others from its buffer.
+    is_buffered: bool,
 }
 
 /// Encodes a state, a message, an answer or an event, without reading it back.
@@ -107,8 +113,8 @@ pub(crate) fn encode_message<T: Serialize + DeserializeOwned>(
     message: &T,
 ) -> Result<Arc<str>, String> {
     let json = encode("message", message)?;
-    read_back("message", &json, copy_message::<T>)?;
-    Ok(json)
+    let is_buffered = read_back("message", &json, copy_message::<T>)?;
+    Ok(marked_if(json, is_buffered))
 }
 
 /// Checks that an encoded answer can be read back.
@@ -119,9 +125,11 @@ pub(crate) fn check_answer<T: Serialize + DeserializeOwned>(json: &str) -> Resul
         let value: T = decode(json, &mut ignored)?;
         Ok(if ignored.deny().is_ok() { copy(&value, json) } else { json.to_owned() })
     })
+    .map(drop)
 }
 
-fn read_back(what: &str, json: &str, copier: Copier) -> Result<(), String> {
+/// Checks that a value can be read back, and returns whether serde buffers a part of it.
+fn read_back(what: &str, json: &str, copier: Copier) -> Result<bool, String> {
     let copy = contained::run(|| copier(json))
         .flatten()
         .map_err(|why| format!("the {what} would be unreadable: {why}"))?;
@@ -130,7 +138,7 @@ fn read_back(what: &str, json: &str, copier: Copier) -> Result<(), String> {
             "the {what} would be read as another value: {damage}; give an `untagged` enum a tag, and let \
              `skip_serializing_if` skip only the default of a field that is read"
         )),
-        None => Ok(()),
+        None => Ok(is_marked(&copy)),
     }
 }
 
@@ -140,16 +148,20 @@ fn copy(value: &impl Serialize, json: &str) -> String {
 }
 
 fn copy_message<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, String> {
-    Ok(copy(&decode_strictly::<T>(json)?, json))
+    let mut ignored = Ignored::default();
+    let value: T = decode(json, &mut ignored)?;
+    ignored.deny()?;
+    Ok(marked_if(copy(&value, json), ignored.is_buffered))
 }
 
 fn copy_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, String> {
-    let (value, unknown) = decode_keeping::<T>(json)?;
-    let copy = copy(&value, json);
-    if unknown.0.is_empty() {
-        return Ok(copy);
+    let mut ignored = Ignored::default();
+    let mut copy = copy(&decode::<T>(json, &mut ignored)?, json);
+    let unknown = ignored.keep(json)?;
+    if !unknown.0.is_empty() {
+        copy = unknown.added_to(&copy).unwrap_or(copy);
     }
-    Ok(unknown.added_to(&copy).unwrap_or(copy))
+    Ok(marked_if(copy, ignored.is_buffered))
 }
 
 /// The checks of the states of one type.
@@ -161,16 +173,22 @@ impl StateType {
         Self(copy_state::<T>)
     }
 
-    /// Checks that an encoded state can be read back.
-    pub(crate) fn check(self, json: &str) -> Result<(), String> {
-        read_back("new state", json, self.0)
+    /// Returns the text to store for a new state, if that can be read back. `stored` has the same format.
+    pub(crate) fn text(self, stored: Option<&str>, new: Arc<str>) -> Result<Arc<str>, String> {
+        let is_buffered = read_back("new state", &new, self.0)?;
+        let Some(stored) = stored else { return Ok(marked_if(new, is_buffered)) };
+        let merged = self.merge(stored, new.clone())?;
+        // A field that was stored without the mark must never get it.
+        let has_mark = is_marked(stored) || is_buffered && merged == new;
+        Ok(marked_if(merged, has_mark))
     }
 
     /// Adds to a new state the parts of the stored one that serde has dropped without notice.
-    pub(crate) fn merge(self, stored: &str, new: Arc<str>) -> Result<Arc<str>, String> {
+    fn merge(self, stored: &str, new: Arc<str>) -> Result<Arc<str>, String> {
+        let is_strict = is_marked(stored);
         let (stored, copy) = self.with_copy(stored)?;
         let Some(stored) = Comparison::new(&stored, &copy, self.0) else { return Ok(new) };
-        let merged = merge::merged(&stored, &new).map_err(|path| {
+        let merged = merge::merged(&stored, &new, is_strict).map_err(|path| {
             format!(
                 "the turn changes the value around `{path}`, which only another version of this program \
                  knows; run that version, or raise `FORMAT` if you have removed it"
@@ -183,7 +201,7 @@ impl StateType {
         storable("state", Ok(merged))
     }
 
-    /// Returns whether [`merge`](Self::merge) can fail for a stored state.
+    /// Returns whether [`merge`](Self::merge) can fail for a stored state, or drop a part of it.
     pub(crate) fn is_partly_known(self, stored: &str) -> bool {
         let Ok((stored, copy)) = self.with_copy(stored) else { return false };
         let Some(stored) = Comparison::new(&stored, &copy, self.0) else { return false };
@@ -200,19 +218,17 @@ impl StateType {
 
 /// Decodes a message. A field that this program does not know is an error.
 pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(json: &str) -> Result<T, String> {
-    let value = decode_strictly(json)?;
+    let mut ignored = Ignored::default();
+    let value = decode(json, &mut ignored)?;
+    ignored.deny()?;
+    if !is_marked(json) {
+        return Ok(value);
+    }
     let copy = copy(&value, json);
     match Comparison::new(json, &copy, copy_message::<T>).and_then(|it| it.unknown_field()) {
         Some(path) => Err(format!("unknown field `{path}`")),
         None => Ok(value),
     }
-}
-
-fn decode_strictly<T: DeserializeOwned>(json: &str) -> Result<T, String> {
-    let mut ignored = Ignored::default();
-    let value = decode(json, &mut ignored)?;
-    ignored.deny()?;
-    Ok(value)
 }
 
 /// Decodes a state, and returns the fields of its outermost object that this program does not know.
@@ -230,7 +246,10 @@ fn decode_keeping<T: DeserializeOwned>(json: &str) -> Result<(T, Unknown), Strin
 
 fn decode<T: DeserializeOwned>(json: &str, ignored: &mut Ignored) -> Result<T, String> {
     let mut reader = serde_json::Deserializer::from_str(json);
-    match (serde_ignored::deserialize(&mut reader, ignored.recorder()), reader.end()) {
+    let is_buffered = Cell::new(false);
+    let value = serde_ignored::deserialize(Watched(&mut reader, &is_buffered), ignored.recorder());
+    ignored.is_buffered = is_buffered.get();
+    match (value, reader.end()) {
         (Ok(value), Ok(())) => Ok(value),
         (Err(why), _) | (_, Err(why)) => Err(why.to_string()),
     }
@@ -245,20 +264,21 @@ impl Ignored {
         }
     }
 
-    fn deny(mut self) -> Result<(), String> {
+    fn deny(&self) -> Result<(), String> {
         self.deep
-            .or(self.top.pop_first())
+            .as_ref()
+            .or(self.top.first())
             .map_or(Ok(()), |path| Err(format!("unknown field `{path}`; {ADVICE}")))
     }
 
     /// Returns the values of the fields, if all of them can be written back.
-    fn keep(mut self, json: &str) -> Result<Unknown, String> {
+    fn keep(&mut self, json: &str) -> Result<Unknown, String> {
         let mut unknown = Unknown::default();
         if !self.top.is_empty() {
             unknown.0 = serde_json::from_str(json).unwrap_or_default();
             unknown.0.retain(|name, _| self.top.remove(name));
         }
-        match self.deep.or(self.top.pop_first()) {
+        match self.deep.as_ref().or(self.top.first()) {
             Some(path) => Err(format!("this program would lose its field `{path}`; {ADVICE}")),
             None => Ok(unknown),
         }

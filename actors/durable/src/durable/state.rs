@@ -68,19 +68,16 @@ pub(crate) fn change(
 ) -> Result<Change, String> {
     let mut state = actor.encode(unknown)?;
     let is_same = match &before {
-        Some(before) => *before == state,
+        Some(before) => {
+            before.format == state.format && json::unmarked(&before.json) == &*state.json
+        }
         None => actor.encode_default(unknown).is_ok_and(|it| it == state),
     };
     if is_same {
         return Ok(Change::None);
     }
-    actor.state_type().check(&state.json)?;
     // A lower format is that of an earlier version, so this program has removed the parts that it does not read.
-    if let Some(before) = before.filter(|it| it.format == state.format) {
-        state.json = actor.state_type().merge(&before.json, state.json)?;
-        if before == state {
-            return Ok(Change::None);
-        }
-    }
-    Ok(Change::Set(state))
+    let stored = before.filter(|it| it.format == state.format).map(|it| it.json);
+    state.json = actor.state_type().text(stored.as_deref(), state.json)?;
+    Ok(if stored.as_ref() == Some(&state.json) { Change::None } else { Change::Set(state) })
 }

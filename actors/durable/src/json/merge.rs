@@ -10,14 +10,19 @@ use super::tree::{Edit, Edits, Node, grouped};
 use super::unread::Comparison;
 
 /// Returns `after` with the unread parts of the stored state, or the path of one that has no certain place.
-pub(super) fn merged(stored: &Comparison<'_>, after: &str) -> Result<String, String> {
+/// Without `is_strict`, it drops such a part.
+pub(super) fn merged(
+    stored: &Comparison<'_>,
+    after: &str,
+    is_strict: bool,
+) -> Result<String, String> {
     let unread = stored.unread();
     if unread.is_empty() {
         return Ok(after.to_owned());
     }
     let after = Node::parse(after);
     let places = Places::new(&stored.copy, &after);
-    let mut edits = Edits::new();
+    let (mut edits, mut lost) = (Edits::new(), None);
     for parts in grouped(unread, |it| it.original.at).into_values() {
         let Difference { original, copy, missing, is_sure } = parts[0];
         let is_root = copy.at == stored.copy.at;
@@ -30,7 +35,7 @@ pub(super) fn merged(stored: &Comparison<'_>, after: &str) -> Result<String, Str
             if let Some(part) = parts.iter().find(|it| it.subject().text != "null")
                 && (!is_sure || places.may_remain(copy))
             {
-                return Err(stored.original.path_to(part.subject()));
+                lost = lost.or_else(|| Some(stored.original.path_to(part.subject())));
             }
             continue;
         };
@@ -50,6 +55,13 @@ pub(super) fn merged(stored: &Comparison<'_>, after: &str) -> Result<String, Str
         }
         added.retain(|it| !written.contains_key(it.name));
         edits.insert(place.at, Edit::Add(added.into_iter().map(Node::as_field).collect()));
+    }
+    match lost {
+        Some(path) if is_strict => return Err(path),
+        Some(path) => {
+            tracing::warn!(target: "umbel", path, "a durable actor drops a part of its state that its type does not have");
+        }
+        None => {}
     }
     Ok(after.edited(&edits))
 }

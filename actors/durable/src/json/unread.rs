@@ -8,10 +8,11 @@ use std::collections::VecDeque;
 
 use umbel_actors::supervision::__private::contained;
 
+use super::buffering::unmarked;
 use super::difference::{self, Difference};
 use super::tree::{Edit, Edits, Node, grouped, has_same_tokens};
 
-/// A function that decodes a text as some type, and encodes the value again.
+/// A function that decodes a text as some type, and encodes the value again. It marks a buffered one.
 pub(super) type Copier = fn(&str) -> Result<String, String>;
 
 const WRONG_STRING: &str = r#""?7304-1958?""#;
@@ -33,7 +34,7 @@ pub(super) struct Comparison<'a> {
 impl<'a> Comparison<'a> {
     /// Returns `None` if the copy is complete, which is the usual case.
     pub(super) fn new(original: &'a str, copy: &'a str, copier: Copier) -> Option<Self> {
-        (!has_same_tokens(original, copy)).then(|| Self {
+        (!has_same_tokens(unmarked(original), unmarked(copy))).then(|| Self {
             original: Node::parse(original),
             copy: Node::parse(copy),
             copier,

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, HashSet};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::{Typed, ask, assert_fails, assert_json, stored, turn};
+use super::{Typed, ask, ask_on, assert_fails, assert_json, raw, stored, stored_by, turn};
+use crate::bench::Bench;
 
 const CARD: &str = r#"{"type":"Card","last":1,"mandate":"M\"}ü"}"#;
 
@@ -185,4 +186,30 @@ async fn a_field_that_two_versions_have_set_under_two_names_is_reported() {
     assert_fails(turn::<Renamed>(&both, |_| ()).await, "two versions have set one field");
     let nested = counted(0, &both);
     assert_fails(turn::<Counted<Renamed>>(&nested, |_| ()).await, "duplicate field");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_field_that_was_removed_under_0ac809c_fails_no_turn_and_no_message() {
+    let old = raw::<false>(&counted(0, CARD));
+    let bench = stored_by(old.clone()).await;
+    let count = |it: &mut Counted<Payment>| it.n += 1;
+    assert_json(ask_on(&bench, old.clone(), count).await, &counted(1, CARD));
+    let change = |it: &mut Counted<Payment>| it.it = Payment::Card { last: 2 };
+    ask_on(&bench, old, change).await.unwrap();
+    assert_eq!(bench.state("value", "a").unwrap(), r#"{"n":1,"it":{"type":"Card","last":2}} "#);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_state_with_a_buffered_part_ends_with_a_space() {
+    async fn ends_with_space<T>(change: fn(&mut Vec<T>)) -> bool
+    where
+        T: Serialize + serde::de::DeserializeOwned + Send + 'static,
+    {
+        let bench = Bench::new();
+        ask_on(&bench, raw::<false>("null"), change).await.unwrap();
+        bench.state("value", "a").unwrap().ends_with(' ')
+    }
+    assert!(ends_with_space(|it| it.push(Flat::default())).await);
+    assert!(ends_with_space(|it| it.push(Ok::<_, ()>((1, Some(Mixed::Point { x: 1 }))))).await);
+    assert!(!ends_with_space(|it| it.push(BTreeMap::from([(1, Contact::default())]))).await);
 }
