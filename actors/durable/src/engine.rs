@@ -98,6 +98,8 @@ pub(crate) enum Note {
     Suspect { key: Arc<str>, turns: u8 },
     /// A state of this length is committed, which is a large part of the limit.
     Large { key: Arc<str>, bytes: usize },
+    /// Several ticks of a reminder of this actor have become one.
+    MergedTicks(Arc<str>),
     /// This number of turns is committed.
     Committed(usize),
 }

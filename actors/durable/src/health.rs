@@ -102,8 +102,8 @@ impl Reporter {
                 if self.logs("fenced") {
                     tracing::warn!(
                         target: "umbel", kind, shard,
-                        "another process has claimed a shard of this node; if this recurs, two programs \
-                         use one database without being one cluster"
+                        "another process has claimed a shard of this node, or the database was restored; if this \
+                         recurs, two programs use one database without being one cluster"
                     );
                 }
             }
@@ -137,6 +137,15 @@ impl Reporter {
             }
             Note::Suspect { key, turns } => {
                 tracing::warn!(target: "umbel", kind, key = &*key, turns, "processes have ended during turns of a stored message, which now runs beside fewer others");
+            }
+            Note::MergedTicks(key) => {
+                // Most kinds want this, so one line is enough.
+                if self.logged.insert("ticks", Instant::now()).is_none() {
+                    tracing::warn!(
+                        target: "umbel", kind, key = &*key,
+                        "the missed ticks of a reminder have become one; if each period counts, set `Options::catch_up`"
+                    );
+                }
             }
             Note::Passed(mail) => self.health.update(kind, |it| it.failing.passed(&mail)),
             Note::Failed(mail) => {

@@ -17,6 +17,7 @@ pub struct Options {
     pub(crate) attempts: u32,
     pub(crate) pauses: Backoff,
     pub(crate) in_order: bool,
+    pub(crate) catch_up: bool,
     pub(crate) rate: Option<(u32, Duration)>,
     pub(crate) keep_answers: Duration,
     pub(crate) keep_events: Option<Duration>,
@@ -48,6 +49,7 @@ impl Options {
             pauses: Backoff::exponential(Duration::from_secs(1), Duration::from_secs(3600)),
             keep_answers: Duration::from_secs(24 * 3600),
             in_order: false,
+            catch_up: false,
             rate: None,
             keep_events: None,
             cache_bytes_max: 64 << 20,
@@ -81,6 +83,12 @@ impl Options {
     /// dead letter. Default: later mail goes on meanwhile.
     pub fn in_order(self) -> Self {
         Self { in_order: true, ..self }
+    }
+
+    /// Fires each tick of a periodic reminder, in order, however late it is. A tick that fails gets all its
+    /// attempts, and the later ones wait. Default: missed ticks become one.
+    pub fn catch_up(self) -> Self {
+        Self { catch_up: true, ..self }
     }
 
     /// Limits the turns of stored messages and reminders to `turns` in each `period`, on all nodes together. They

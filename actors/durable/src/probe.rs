@@ -66,6 +66,8 @@ pub enum Step<'a> {
         forgotten: &'a [Option<Arc<str>>],
         /// Its events, in order.
         events: &'a [Arc<str>],
+        /// True if the holder fires each missed tick.
+        catches_up: bool,
     },
     /// A turn that has begun is cancelled, or has failed for a request. It will be in no commit.
     Dropped {

@@ -10,7 +10,8 @@ use jiff::tz::TimeZone;
 use crate::limits::{self, millis};
 
 /// The time at which a reminder fires, by the clock of its holder. It is never early, and is late if no
-/// node has held the actor. The missed ticks of a periodic reminder become one.
+/// node has held the actor. The missed ticks of a periodic reminder become one, unless its kind
+/// [catches up](crate::Options::catch_up).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum When {

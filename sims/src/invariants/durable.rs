@@ -123,7 +123,17 @@ impl Ledger {
                 self.running.insert(turn, Running { kind, place, state, since: now });
             }
             Step::Dropped { turn } => _ = self.running.remove(&turn),
-            Step::Ended { turn, cause, is_handled, writes, change, mail, forgotten, events } => {
+            Step::Ended {
+                turn,
+                cause,
+                is_handled,
+                writes,
+                change,
+                mail,
+                forgotten,
+                events,
+                catches_up,
+            } => {
                 // A repetition ends without a turn. It begins one later if the store rejects the first call.
                 if let probe::Cause::Request(request) = cause {
                     self.fairness.returned(kind, request);
@@ -141,7 +151,7 @@ impl Ledger {
                     forgotten: forgotten.to_vec(),
                     events: events.to_vec(),
                 };
-                self.check_sequel(&ended, earliest);
+                self.check_sequel(&ended, earliest, catches_up);
                 self.check_id(&ended);
                 self.ended.insert(turn, ended.into());
             }

@@ -84,6 +84,7 @@ async fn run(host: &Host, durables: &Durables, seed: u64) -> Result<Branch, Fail
         6 => options.rate(200, ms(1_000)),
         _ => options,
     };
+    let options = if seed % 5 == 3 { options.catch_up() } else { options };
     if host.number() == 2 && chance.one_in(4) {
         return Ok(Branch::new(host, durables.actors(), durables.actors()));
     }

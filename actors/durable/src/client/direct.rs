@@ -137,6 +137,7 @@ impl Client {
             mail,
             forgotten: &[],
             events: &[],
+            catches_up: false,
         });
         turn
     }

@@ -16,6 +16,9 @@ use crate::when::next_tick;
 /// Minimum time of a postponement. Another system may ask for a retry in no time, again and again.
 const DELAY_MIN: Duration = Duration::from_millis(100);
 
+/// The delay of a tick from which the log reports that it stands for several.
+const LATE_MS: i64 = 1000;
+
 const KILLS: &str = "four processes have ended during this turn, which ran alone in the last one: look \
                      for an abort, a stack overflow or a lack of memory";
 
@@ -23,7 +26,7 @@ impl Engine {
     /// Returns whether a failure of an attempt that begins at this time is final.
     pub(super) fn is_last_attempt(&self, mail: &Mail, began: i64) -> bool {
         mail.attempts.saturating_add(1) >= self.profile.options.attempts
-            || began + self.pause_after(mail) >= retries_end(mail, began)
+            || began + self.pause_after(mail) >= self.retries_end(mail, began)
     }
 
     /// Replaces mail whose attempt has failed by its next attempt, or by a dead letter.
@@ -34,7 +37,7 @@ impl Engine {
         }
         let pause = self.pause_after(mail);
         let jitter = (self.draw() % (pause.unsigned_abs() / 4 + 1)).cast_signed();
-        let due = (self.now.wall + pause + jitter).min(retries_end(mail, began) - 1).max(1);
+        let due = (self.now.wall + pause + jitter).min(self.retries_end(mail, began) - 1).max(1);
         self.replace(done, Mail { due, ..failed(mail, why) });
     }
 
@@ -42,7 +45,7 @@ impl Engine {
     pub(super) fn postpone(&self, done: &mut Done, mail: &Mail, delay: Duration) {
         // Both times are rounded down, and the mail must not be early.
         let due = self.now.wall + millis(delay.max(DELAY_MIN)) + 2;
-        if due >= retries_end(mail, self.now.wall) {
+        if due >= self.retries_end(mail, self.now.wall) {
             return self.give_up(
                 done,
                 mail,
@@ -74,7 +77,7 @@ impl Engine {
 
     /// Returns the next tick of a periodic reminder. One with an unknown schedule becomes a dead letter.
     pub(super) fn following_tick(&self, mail: &Mail) -> Option<Posted> {
-        let (due, error) = match tick_after(mail, self.now.wall) {
+        let (due, error) = match self.tick_after(mail, self.now.wall) {
             Ok(due) => (due?, None),
             Err(why) => (NEVER, Some(why.into())),
         };
@@ -86,6 +89,31 @@ impl Engine {
     fn replace(&self, done: &mut Done, mail: Mail) {
         done.effects.mail.push(Posted { kind: self.profile.kind, mail: mail.clone() });
         (done.is_handled, done.failure) = (false, Some(Box::new(mail)));
+    }
+
+    /// Returns the time of the tick after this mail. A retry that is late does not stand for the ticks that it has passed.
+    fn tick_after(&self, mail: &Mail, now: i64) -> Result<Option<i64>, String> {
+        let Some(repeat) = &mail.repeat else { return Ok(None) };
+        let after = match (self.profile.options.catch_up, mail.is_retry()) {
+            (true, _) => mail.due_at(),
+            (false, true) => mail.due,
+            (false, false) => now,
+        };
+        next_tick(repeat, mail.due_at(), after)
+    }
+
+    /// Returns the time before which all further attempts must be due.
+    fn retries_end(&self, mail: &Mail, now: i64) -> i64 {
+        if self.profile.options.catch_up {
+            return NEVER;
+        }
+        self.tick_after(mail, now).ok().flatten().unwrap_or(NEVER)
+    }
+
+    /// Returns whether this mail also stands for later ticks, and is late by more than a usual delay.
+    pub(super) fn merges_ticks(&self, mail: &Mail) -> bool {
+        self.now.wall - mail.due_at() > LATE_MS
+            && self.tick_after(mail, self.now.wall) != self.tick_after(mail, mail.due_at())
     }
 
     fn pause_after(&self, mail: &Mail) -> i64 {
@@ -102,15 +130,4 @@ fn failed(mail: &Mail, why: &str) -> Mail {
         error: Some(error),
         ..mail.clone()
     }
-}
-
-/// Returns the time of the tick after this mail. A retry that is late does not stand for the ticks that it has passed.
-fn tick_after(mail: &Mail, now: i64) -> Result<Option<i64>, String> {
-    let Some(repeat) = &mail.repeat else { return Ok(None) };
-    next_tick(repeat, mail.due_at(), if mail.is_retry() { mail.due } else { now })
-}
-
-/// Returns the time before which all further attempts must be due.
-fn retries_end(mail: &Mail, now: i64) -> i64 {
-    tick_after(mail, now).ok().flatten().unwrap_or(NEVER)
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Engine;
 use super::actor::Job;
 use super::batch::Done;
+use super::{Engine, Note};
 use crate::DurableError::{self, IdReused};
 use crate::ids;
 use crate::probe::{Safeguard, Step};
@@ -91,6 +91,9 @@ impl Engine {
                 {
                     let next = self.following_tick(&it.mail);
                     done.effects.mail.extend(next);
+                    if self.merges_ticks(&it.mail) {
+                        self.note(Note::MergedTicks(it.mail.key.clone()));
+                    }
                 }
                 done.answer(answer);
             }
@@ -173,12 +176,17 @@ impl Engine {
             mail: &done.effects.mail,
             forgotten: &done.effects.forgotten,
             events: &done.effects.events,
+            catches_up: self.profile.options.catch_up,
         });
         let sees_receipt = !self.omits(Safeguard::SeesOwnReceipt);
         let drops = !done.effects.forgotten.is_empty() && !self.omits(Safeguard::DropsForgotten);
         let holds = self.profile.options.in_order
             && done.failure.as_ref().is_some_and(|it| it.due != NEVER);
         let actor = self.activate(done.job.key());
+        // A tick that is overdue comes before the later mail that was read with the previous one.
+        let mut ticks = done.effects.mail.iter().filter(|it| it.mail.repeat.is_some());
+        let holds =
+            holds || ticks.any(|tick| actor.letters().any(|it| tick.mail.due < it.mail.time()));
         actor.uncommitted += usize::from(done.blocks);
         if let Some(state) = done.change.state() {
             actor.state = Some(state.cloned());

@@ -100,3 +100,42 @@ async fn the_same_causes_lead_to_the_same_ids_and_equal_messages_have_different_
          86ac33b2cef67da1 9cdb36b005c9e242 e9c58faa5178f140"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_kind_that_catches_up_fires_each_tick_at_its_place_and_under_its_id() {
+    async fn ids<const PURE: bool>(bench: Bench, is_away: bool) -> Vec<String> {
+        let mut stage = Stage::<PURE>::on(&bench, Options::new().catch_up()).await;
+        let every = Every("x".into(), 10 * SECOND, vec![push("tick")]);
+        stage.actors.ask_once("a", "start", vec![every]).await.unwrap();
+        if is_away {
+            stage.system.shutdown(SECOND).await;
+        }
+        let (_system, caller) = bench.with_queues().start().await;
+        for step in [push("change"), Forget("x".into())] {
+            sleep(22 * SECOND).await;
+            let id = format!("{step:?}");
+            caller.actors::<Script<PURE>>().tell_once("a", &id, vec![step]).await.unwrap();
+        }
+        sleep(100 * SECOND).await;
+        if is_away {
+            stage = Stage::on(&bench, Options::new().catch_up()).await;
+        }
+        stage.drained().await;
+        assert_eq!(stage.texts("a"), ["tick", "tick", "change", "tick", "tick"]);
+        stage.runs("a").into_iter().rev().take(6).map(|it| it.id).collect()
+    }
+    for number in 0..2 {
+        let bench = || Bench::both().nth(number).unwrap();
+        assert_eq!(ids::<true>(bench(), true).await, ids::<true>(bench(), false).await);
+        assert_eq!(ids::<false>(bench(), true).await, ids::<false>(bench(), false).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kind_that_catches_up_gives_each_tick_all_its_attempts() {
+    let stage = Stage::<false>::on(&Bench::new(), Options::new().attempts(3).catch_up()).await;
+    stage.play("a", [Every("x".into(), SECOND, vec![Fail])]).await;
+    until(|| stage.runs("a").len() > 6).await;
+    let seen: Vec<_> = stage.runs("a").iter().map(|it| (it.due.as_secs(), it.attempt)).collect();
+    assert_eq!(seen[1..7], [(1, 1), (1, 2), (1, 3), (2, 1), (2, 2), (2, 3)]);
+}

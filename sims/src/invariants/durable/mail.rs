@@ -87,7 +87,7 @@ impl Ledger {
     }
 
     /// Checks that a periodic reminder goes on after `now`, and that mail outlasts a failed attempt.
-    pub(super) fn check_sequel(&mut self, turn: &Turn, now: i64) {
+    pub(super) fn check_sequel(&mut self, turn: &Turn, now: i64, catches_up: bool) {
         let Cause::Mail(mail) = &turn.cause else { return };
         let (message, mut posted) = (&mail.message, turn.mail.iter().map(|it| &it.mail));
         if !turn.is_handled && !posted.clone().any(|it| it.id == mail.id) {
@@ -97,8 +97,20 @@ impl Ledger {
         }
         let Some(repeat) = mail.repeat.as_ref().filter(|_| !turn.forgets(mail)) else { return };
         // A late retry is followed by the tick that it has passed. A cron expression may have no further time.
-        let after = if mail.is_retry() { mail.due } else { now };
+        let first_due = if mail.is_retry() || mail.due == 0 { mail.sent } else { mail.due };
+        let after = match (catches_up, mail.is_retry()) {
+            (true, _) => first_due,
+            (false, true) => mail.due,
+            (false, false) => now,
+        };
         let next = posted.find(|it| it.name == mail.name);
+        if catches_up
+            && let Some(Ok(period)) = repeat.strip_prefix("every ").map(str::parse::<i64>)
+            && next.is_some_and(|it| it.id != mail.id && it.due - first_due != period)
+        {
+            let what = format_args!("skips the tick after {message}");
+            self.verdicts.report("ticks-kept", &turn.actor, what);
+        }
         if next.map_or(repeat.starts_with("every"), |it| it.id != mail.id && it.due <= after) {
             let what = format_args!("has no tick in the future after {message}");
             self.verdicts.report(REMINDERS_FIRE, &turn.actor, what);

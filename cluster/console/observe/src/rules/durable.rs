@@ -95,8 +95,13 @@ fn failing(
     let finding = Finding::warning("failing_mail", VIEW, title)
         .about(kind, &[node])
         .cause(&format!("The last error on {node} is: {why}."))
-        .evidence(format!("{node} has seen {} fail five times or more: {why}", count(*failing, "message")))
-        .consequence("Each is tried again after a pause, and becomes a dead letter after its last attempt. A periodic reminder loses its ticks.")
+        .evidence(format!(
+            "{node} has seen {} fail five times or more: {why}",
+            count(*failing, "message")
+        ))
+        .consequence(
+            "Each is tried again after a pause, and becomes a dead letter after its last attempt.",
+        )
         .next("Remove the cause of the error. The next attempts then succeed by themselves.");
     Some(finding)
 }
@@ -107,7 +112,7 @@ fn dead_letters(kind: &DurableKind) -> Option<Finding> {
         let title = format!("The durable actors {name} have {}.", kind.dead_letters());
         Finding::warning("stored_dead_letters", VIEW, title)
             .about(name, &witnesses(kind))
-            .cause("Their handler has refused a stored message, or has failed in all its attempts.")
+            .cause("Their handler has refused a stored message, has failed in all its attempts, or has crashed its process.")
             .evidence(format!("The database holds {} of {name}.", kind.dead_letters()))
             .consequence("A dead letter takes no effect until it is retried. Later messages go on.")
             .next(&format!("Read their errors: `umbel durable dead {word}`"))
