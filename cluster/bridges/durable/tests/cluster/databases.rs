@@ -102,7 +102,7 @@ impl Member {
     }
 }
 
-fn copy(store: &MemoryStore) -> MemoryStore {
+pub(crate) fn copy(store: &MemoryStore) -> MemoryStore {
     let copy = MemoryStore::new();
     *copy.tables() = store.tables().clone();
     copy

@@ -1,6 +1,7 @@
 //! Durable actors and the shared log, on nodes of one process.
 
 mod busy;
+mod callers;
 mod databases;
 mod deployments;
 mod log;
