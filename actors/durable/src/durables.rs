@@ -114,7 +114,9 @@ impl Durables {
     /// Returns the actors of a kind without running any here.
     #[must_use]
     pub fn actors<A: Durable>(&self) -> Actors<A> {
-        Actors::new(Client::new(self.shared.clone(), A::KIND))
+        let client = Client::new(self.shared.clone(), A::KIND);
+        client.compare_store();
+        Actors::new(client)
     }
 
     /// Starts a kind. The future is boxed here, so that a program does not compile it again.

@@ -47,8 +47,13 @@ pub trait Cluster: Send + Sync + 'static {
     /// Returns the shards of a kind that this node has by the cluster's newest decisions. Waits while it cannot learn those.
     fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>>;
 
-    /// Returns whether this node wants to run a kind, and has not proved that its store is that of the others.
-    fn doubts_store(&self) -> bool;
+    /// Begins to compare a store with that of the holders of a kind, in the background. A second call does nothing.
+    fn compare_store(&self, kind: &'static str, store: Arc<dyn Store>);
+
+    /// Returns whether the holders of a kind have another store, after a comparison that takes at most `within`.
+    ///
+    /// Returns `true` also while this node wants to run any kind, and has not proved that it shares its store.
+    fn doubts_store(&self, kind: &'static str, within: Duration) -> BoxFuture<'_, bool>;
 
     /// Sends a request to the holder of its key, once.
     ///

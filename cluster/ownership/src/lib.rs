@@ -88,7 +88,7 @@ pub mod __private {
     pub use crate::holding::jobs::Jobs;
     pub use crate::log::shared::{Found, LogError, Write};
     pub use crate::long_moves::{MovingHolder, fail_early, set_jobs};
-    pub use crate::ownership::require_database;
+    pub use crate::ownership::{compare_database, require_database};
     pub use crate::revocable::{held_shards, holder_replaced};
 
     pub mod probe {

@@ -446,6 +446,17 @@ pub fn require_database(owned: &Ownership, name: &str, marks: Box<dyn Marks>) {
     database::require(&owned.shared, name, OnApplication::new(marks, owned.shared.runtime.clone()));
 }
 
+/// Returns whether the nodes that run some entities have the database of these marks, if one of them can prove that.
+pub async fn compare_database(
+    owned: &Ownership,
+    name: &str,
+    shards: u16,
+    marks: Box<dyn Marks>,
+) -> Option<bool> {
+    let kind = grants::Kind::Entities(checked(name).ok()?, shards);
+    database::compare(&owned.shared, &kind, marks).await
+}
+
 pub(crate) fn has_dev_name(node: &Node) -> bool {
     node.cluster().as_str() == "dev"
 }

@@ -16,7 +16,19 @@ use crate::store::{Commit, Lookup, Mail, NewReceipt, Posted, Read, Receipt, Stor
 /// Time for the check of the store. A holder may appear meanwhile, and may reach the database.
 const CHECK_WITHIN: Duration = Duration::from_secs(2);
 
+/// Time for the comparison of the store with that of the holders, which may all be down.
+const COMPARE_WITHIN: Duration = Duration::from_secs(1);
+
 impl Client {
+    /// Lets the cluster find out whether the holders would see a tell in this node's store.
+    pub(crate) fn compare_store(&self) {
+        if let Some(cluster) = &self.shared.cluster
+            && self.shared.store.queues().is_some()
+        {
+            cluster.compare_store(self.kind, self.shared.store.clone());
+        }
+    }
+
     /// Stores a tell. Returns `None` if this node's store cannot take it, or may not be that of the holders.
     pub(super) async fn insert(&self, request: &Request, within: Duration) -> Option<Outcome> {
         // The store of a user may not expect a commit without shards.
@@ -31,7 +43,9 @@ impl Client {
                 .ok()?
                 .ok()?
                 .stamps;
-            if !matches!(stamps[..], [Some(_)]) || cluster.doubts_store() {
+            if !matches!(stamps[..], [Some(_)])
+                || cluster.doubts_store(self.kind, (within / 4).min(COMPARE_WITHIN)).await
+            {
                 return None;
             }
         }

@@ -16,6 +16,7 @@
 
 #![cfg(feature = "durable")]
 
+mod comparison;
 mod jobs;
 mod log;
 mod marks;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{AskError, System};
 use umbel_durable::__private::{Cluster, Inbox, Outcome, Request};
@@ -16,6 +17,7 @@ use umbel_ownership::__private::{
 };
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
+use crate::comparison::{self, Comparison};
 use crate::jobs::{self, Turns};
 use crate::marks::StoreMarks;
 use crate::shard::{Keys, Shard, ToShard};
@@ -35,6 +37,10 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
 /// The format that the holder announces cannot replace this: the shard can move while the request waits for it.
 const LACKS_REQUEST_AFTER: &str = "integer `2`, expected variant index 0 <= i < 2";
 
+/// The end of the reason for which a tell has failed on a node whose store differs.
+const OTHER_DATABASE: &str =
+    "; this node cannot store the tell, because the holders have another database";
+
 /// The form in which an `Ownership` is a [`Home`] of durable actors.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -44,6 +50,7 @@ pub struct OnCluster;
 struct Nodes {
     owned: Ownership,
     keys: Keys,
+    runtime: Handle,
     known: Arc<Mutex<Known>>,
 }
 
@@ -53,11 +60,17 @@ struct Known {
     searched: BTreeMap<&'static str, Instant>,
     /// The kinds whose declaration has begun, and has not accepted this node's database.
     undeclared: BTreeSet<&'static str>,
+    comparisons: BTreeMap<&'static str, Arc<Comparison>>,
 }
 
 impl Home<OnCluster> for Ownership {
     fn parts(&self) -> (System, Deployment, Option<Arc<dyn Cluster>>) {
-        let nodes = Nodes { owned: self.clone(), keys: Keys::new(), known: Arc::default() };
+        let nodes = Nodes {
+            owned: self.clone(),
+            keys: Keys::new(),
+            runtime: Handle::current(),
+            known: Arc::default(),
+        };
         let deployment =
             if self.is_dev() { Deployment::Development } else { Deployment::Production };
         (self.node().system().clone(), deployment, Some(Arc::new(nodes)))
@@ -65,6 +78,10 @@ impl Home<OnCluster> for Ownership {
 }
 
 impl Nodes {
+    fn comparison(&self, kind: &str) -> Option<Arc<Comparison>> {
+        self.known.lock().comparisons.get(kind).cloned()
+    }
+
     async fn find(&self, kind: &'static str) -> Result<Entities<Shard>, String> {
         if let Some(shards) = self.known.lock().kinds.get(kind) {
             return Ok(shards.clone());
@@ -155,8 +172,25 @@ impl Cluster for Nodes {
         })
     }
 
-    fn doubts_store(&self) -> bool {
-        !self.known.lock().undeclared.is_empty()
+    fn compare_store(&self, kind: &'static str, store: Arc<dyn Store>) {
+        self.known.lock().comparisons.entry(kind).or_insert_with(|| {
+            let new = Arc::new(Comparison::new(self.owned.clone(), store, kind, name(kind)));
+            let system = self.owned.node().system().clone();
+            self.runtime.spawn(comparison::repeat(Arc::downgrade(&new), system));
+            new
+        });
+    }
+
+    fn doubts_store(&self, kind: &'static str, within: Duration) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            if !self.known.lock().undeclared.is_empty() {
+                return true;
+            }
+            let Some(comparison) = self.comparison(kind) else { return true };
+            // Without an answer, the last verdict counts.
+            let _ = timeout(within, comparison.refresh()).await;
+            comparison.differs()
+        })
     }
 
     fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>> {
@@ -174,12 +208,19 @@ impl Cluster for Nodes {
     ) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
             let began = Instant::now();
-            let finds_within = if request.is_tell { within.min(TELL_FINDS_WITHIN) } else { within };
+            let is_tell = request.is_tell;
+            let later = |mut why: String| {
+                if is_tell && self.comparison(kind).is_some_and(|it| it.differs()) {
+                    why.push_str(OTHER_DATABASE);
+                }
+                Outcome::Later(why)
+            };
+            let finds_within = if is_tell { within.min(TELL_FINDS_WITHIN) } else { within };
             let shards = match timeout(finds_within, self.find(kind)).await {
                 Ok(Ok(shards)) => shards,
-                Ok(Err(why)) => return Outcome::Later(why),
+                Ok(Err(why)) => return later(why),
                 Err(_) => {
-                    return Outcome::Later("the leader of the cluster has not answered".into());
+                    return later("the leader of the cluster has not answered".into());
                 }
             };
             let (shard, may_repeat) = (shard_of(&request.key), request.once.is_some());
@@ -207,10 +248,10 @@ impl Cluster for Nodes {
                 Err(AskError::TimedOut(_)) => {
                     Outcome::Failed(DurableError::Unknown("no answer before the deadline".into()))
                 }
-                Err(AskError::NoRoom(_)) => Outcome::Later(
+                Err(AskError::NoRoom(_)) => later(
                     "the actor was busy or without a reachable holder until the deadline".into(),
                 ),
-                Err(AskError::NoOwner | AskError::Restarting) => Outcome::Later(format!(
+                Err(AskError::NoOwner | AskError::Restarting) => later(format!(
                     "the actor has no holder: it moves, no node runs `{kind}`, or this node has no lease"
                 )),
                 Err(why) => {
@@ -218,7 +259,7 @@ impl Cluster for Nodes {
                     let text = why.to_string();
                     let cause = text.split("; ").next().unwrap_or_default().to_owned();
                     match why.was_not_handled() {
-                        true => Outcome::Later(cause),
+                        true => later(cause),
                         false => Outcome::Failed(DurableError::Unknown(cause)),
                     }
                 }

@@ -236,6 +236,36 @@ impl Database {
     }
 }
 
+/// Returns whether the nodes that run a kind have the database of these marks, or `None` if none can prove that.
+///
+/// This node reports nothing of it, so the checks of other nodes do not wait for it.
+pub(crate) async fn compare(shared: &Shared, kind: &Kind, marks: Box<dyn Marks>) -> Option<bool> {
+    if let Some(declared) = shared.database(kind) {
+        if declared.refusal.lock().is_some() {
+            return Some(false);
+        }
+        if declared.own.lock().has_run {
+            return Some(true);
+        }
+    }
+    // No mark is written while no node can look for it.
+    hosts_have(shared, kind, 0).await?;
+    let (own, refusal, checking) = Default::default();
+    let database = Database { marks, own, refusal, checking };
+    let mark = database.write_mark(shared).await.ok()??;
+    if hosts_have(shared, kind, mark).await? {
+        return Some(true);
+    }
+    // Another mark or a restore may have removed the mark from this database, too.
+    in_time(database.marks.has(mark)).await.ok()??.then_some(false)
+}
+
+/// Returns whether an admitted node has a mark, or else any node that has run the kind.
+async fn hosts_have(shared: &Shared, kind: &Kind, mark: i64) -> Option<bool> {
+    let reports = consult(shared, kind, mark).await.into_iter().filter_map(|(_, it)| it);
+    reports.filter(|it| it.has_run).max_by_key(|it| (it.decides(), it.has_mark))?.has_mark
+}
+
 /// Answers the lookups of other nodes, for ever.
 pub(crate) async fn serve(shared: &Shared) {
     let (sender, mut lookups) = mpsc::channel(LOOKUPS_MAX);
