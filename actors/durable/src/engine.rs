@@ -36,6 +36,7 @@ use self::erasure::Erasure;
 pub(crate) use self::rate::RESERVED_WAIT_MAX;
 use self::rate::Rate;
 use self::shard::Shard;
+pub use self::suspects::MARK;
 use self::suspects::Suspects;
 use self::turns::Ready;
 pub(crate) use self::turns::Start;

@@ -96,12 +96,14 @@ pub use self::when::When;
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::engine::MARK;
     pub use crate::home::Cluster;
     pub use crate::inbox::{Inbox, Tenure};
     pub use crate::limits::reason;
     pub use crate::probe::{Cause, Probe, Safeguard, Step};
     pub use crate::request::{Caller, Outcome, Request};
     pub use crate::store::queues::{
-        ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, POSTPONED, Part, Queues, Share,
+        ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, POSTPONED, Part, Queued, Queues, Share,
+        merged,
     };
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
+use umbel_durable::__private::{Erase, Erased, Heads, MARK, NewError, Numbers, Queues, Share};
 use umbel_durable::store::{Read, Stored, Waiting, Which};
 
 use super::data::Data;
@@ -97,7 +97,8 @@ impl Queues for SimStore {
         let errors = errors.to_vec();
         self.write("mark", kind, move |it, kind| {
             let mut texts = errors.iter().filter_map(|(.., error)| error.as_ref());
-            it.ledger.controls.isolates |= texts.any(|it| it.ends_with("not ended: 2"));
+            it.ledger.controls.isolates |=
+                texts.any(|it| matches!(it.rsplit_once(MARK), Some((_, "2"))));
             it.tables_mut().set_errors(kind, &errors);
         })
     }

@@ -18,7 +18,7 @@ use crate::store::queues::NewError;
 use crate::store::{Mail, Place, Waiting, shard_of};
 
 /// The text before the digit with which the error of marked mail ends.
-pub(super) const MARK: &str = "\nturns that have begun and not ended: ";
+pub const MARK: &str = "\nturns that have begun and not ended: ";
 
 /// Interval at which mail that waits for that of other kinds tries again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);

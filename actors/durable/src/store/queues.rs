@@ -146,27 +146,45 @@ pub struct Heads {
     pub paused: Vec<Arc<str>>,
 }
 
+/// Mail in a queue, or as much of it as decides its position.
+pub trait Queued {
+    /// Returns its `due`, or its `sent` if the `due` is 0.
+    fn time(&self) -> i64;
+
+    /// Returns the length of its message.
+    fn bytes(&self) -> usize;
+}
+
+impl Queued for Waiting {
+    fn time(&self) -> i64 {
+        if self.mail.due == 0 { self.mail.sent } else { self.mail.due }
+    }
+
+    fn bytes(&self) -> usize {
+        self.mail.message.len()
+    }
+}
+
 impl Share {
     /// Returns this part of a queue.
-    pub(crate) fn of(self, queue: impl Iterator<Item = Waiting>) -> impl Iterator<Item = Waiting> {
+    pub fn of<T: Queued>(self, queue: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
         let mut bytes = 0;
         queue.take(self.rows_max).take_while(move |it| {
             let has_room = bytes < self.bytes;
-            bytes += it.mail.message.len();
+            bytes += it.bytes();
             has_room
         })
     }
 }
 
 /// Merges the two lists of a queue.
-pub(crate) fn merged(
-    plain: impl IntoIterator<Item = Waiting>,
-    timed: impl IntoIterator<Item = Waiting>,
-) -> impl Iterator<Item = Waiting> {
+pub fn merged<T: Queued>(
+    plain: impl IntoIterator<Item = T>,
+    timed: impl IntoIterator<Item = T>,
+) -> impl Iterator<Item = T> {
     let (mut plain, mut timed) = (plain.into_iter().peekable(), timed.into_iter().peekable());
     std::iter::from_fn(move || {
-        let is_first =
-            |it: &Waiting| timed.peek().is_none_or(|other| it.mail.sent <= other.mail.due);
+        let is_first = |it: &T| timed.peek().is_none_or(|other| it.time() <= other.time());
         plain.next_if(is_first).or_else(|| timed.next())
     })
 }

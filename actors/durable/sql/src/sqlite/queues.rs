@@ -4,10 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use umbel_database::Database;
 use umbel_database::sqlx::{self, AnyConnection};
-use umbel_durable::__private::{ALL_KEYS, Share};
+use umbel_durable::__private::{ALL_KEYS, Queued, Share, merged};
 use umbel_durable::StoreError;
 use umbel_durable::store::shard_of;
 
@@ -21,7 +22,18 @@ use crate::{error, rows};
 type Oldest = (u8, Vec<String>, Vec<String>);
 
 /// The number of mail, its `due` or else its `sent`, and the length of its message.
-type Entry = (i64, i64, usize);
+#[derive(Deserialize)]
+struct Entry(i64, i64, usize);
+
+impl Queued for Entry {
+    fn time(&self) -> i64 {
+        self.1
+    }
+
+    fn bytes(&self) -> usize {
+        self.2
+    }
+}
 
 /// A read in progress.
 struct Reader<'a> {
@@ -134,7 +146,8 @@ impl Reader<'_> {
             let starts: Vec<(usize, usize, Vec<Entry>, Vec<Entry>)> =
                 self.query(sql::STARTS, [Argument::list(keys), limit.into()]).await?;
             for (position, rows_max, plain, timed) in starts {
-                queues.insert(position, merge(plain, timed, Share { rows_max, ..share }));
+                let start = Share { rows_max, ..share }.of(merged(plain, timed));
+                queues.insert(position, start.map(|it| it.0).collect::<Vec<_>>());
             }
         }
         Ok(queues.into_values().flatten().collect())
@@ -152,26 +165,6 @@ impl Reader<'_> {
         arguments.extend(further);
         rows::first(&list(self.connection, sql, arguments).await.map_err(failure)?)
     }
-}
-
-/// Returns the numbers of the start of a key's queue.
-fn merge(plain: Vec<Entry>, timed: Vec<Entry>, share: Share) -> Vec<i64> {
-    let mut plain = plain.into_iter().peekable();
-    let mut timed = timed.into_iter().peekable();
-    let mut numbers = Vec::new();
-    let mut bytes = 0;
-    while let Some((n, _, length)) = plain
-        .next_if(|(_, sent, _)| timed.peek().is_none_or(|(_, due, _)| sent <= due))
-        .or_else(|| timed.next())
-    {
-        numbers.push(n);
-        bytes += length;
-        if bytes >= share.bytes {
-            break;
-        }
-    }
-    numbers.truncate(share.rows_max);
-    numbers
 }
 
 fn failure(why: sqlx::Error) -> StoreError {
