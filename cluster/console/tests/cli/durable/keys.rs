@@ -72,6 +72,24 @@ fn without_permissions_an_actor_shows_no_values_and_takes_no_change() {
 }
 
 #[test]
+fn the_dashboard_does_not_take_the_escapes_of_a_key_for_the_key() {
+    let shop = Shop::start(Observe::new().allow(Permission::Durable));
+    shop.until("durable pause order a\nb --yes order", &["Paused"]);
+    let mut dashboard = Running::start(shop.command("dashboard --json --listen 127.0.0.1:0"));
+    let line: serde_json::Value = dashboard.line("url").parse().unwrap();
+    let url = &line["url"].as_str().unwrap()["http://".len()..];
+    let (address, token) = url.split_once("/?token=").unwrap();
+    let headers = ["host: localhost", &format!("authorization: Bearer {token}")];
+    let page = |view: &str| http(address, &format!("GET /{view}"), (&headers, ""));
+    let pauses = until_text(&[r"a\nb"], || page("durable"));
+    assert!(!pauses.contains("key=a%5Cnb"), "{pauses}");
+    until_text(&[r#"name="key" value="a%0Ab""#], || page("inspect?name=order&key=a%0Ab"));
+    let form = "change=resume_mail&name=order&key=a%250Ab&confirm=order";
+    http(address, "POST /change", (&headers, form));
+    shop.until("durable inspect order a\nb --json", &[r#""is_paused":false"#]);
+}
+
+#[test]
 fn an_operator_finds_a_paused_actor_cancels_its_mail_and_purges_it() {
     let shop = Shop::start(
         Observe::new()
