@@ -294,7 +294,7 @@ impl Site {
         let mut change =
             Request::change(&field(form, "change"), &field(form, "name")).on(&field(form, "node"));
         (change.confirm, change.letter) = (field(form, "confirm"), field(form, "letter"));
-        change.key = field(form, "key");
+        change.key = crate::place::decoded_key(&field(form, "key"));
         change.reason = field(form, "reason");
         match self.client.ask(&change).await {
             Ok(_) if ["grant", "refuse"].contains(&&*change.change) => redirect("./approvals"),

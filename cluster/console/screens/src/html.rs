@@ -5,7 +5,7 @@ mod charts;
 use umbel_observe::schema::{Event, Request};
 use umbel_observe::text::clean_within;
 
-use crate::place::url;
+use crate::place::{encoded_key, url};
 use crate::screen::{
     Body, Cell, Column, Medium, Row, Screen, Section, TEXT_BYTES_MAX, Tone, VIEWS, origin, stamp,
     view_of,
@@ -179,7 +179,7 @@ fn action((label, change): &(String, Request)) -> String {
         hidden("change", &change.change),
         hidden("name", &change.name),
         hidden("node", &change.node),
-        hidden("key", &change.key),
+        hidden("key", &encoded_key(&change.key)),
         hidden("letter", &change.letter),
         hidden("confirm", &change.confirm),
     ]

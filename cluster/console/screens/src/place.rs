@@ -26,6 +26,21 @@ pub(crate) fn field(query: &str, name: &str) -> String {
     found.map(|(_, value)| value.into_owned()).unwrap_or_default()
 }
 
+/// Encodes a key for a hidden field. A page escapes control characters, and a browser changes line breaks.
+pub(crate) fn encoded_key(key: &str) -> String {
+    form_urlencoded::byte_serialize(key.as_bytes()).collect()
+}
+
+/// Reverses [`encoded_key`].
+pub(crate) fn decoded_key(encoded: &str) -> String {
+    field(&format!("key={encoded}"), "key")
+}
+
+/// Returns whether a key from an answer is certainly not escaped or cut. Any other could lead to another actor.
+pub(crate) fn is_exact_key(shown: &str) -> bool {
+    !shown.ends_with('…') && ![r"\n", r"\r", r"\t", r"\u{"].iter().any(|it| shown.contains(it))
+}
+
 /// Reads a request that changes nothing.
 pub(crate) fn request(kind: &str, query: &str) -> Result<Request, &'static str> {
     let time = |name| {

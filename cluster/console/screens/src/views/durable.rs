@@ -7,6 +7,7 @@ use umbel_observe::text::{count, list, number, quoted, size, span};
 
 use super::tables::scope;
 use super::{allows, sum, titled};
+use crate::place::is_exact_key;
 use crate::screen::{Body, Cell, Medium, Row, Screen, Section, Tone, figure, soft, text};
 
 /// Number of nodes that are named in a row.
@@ -88,8 +89,9 @@ fn pauses(data: &Data) -> Section {
             let mut link =
                 Request::get(if key.is_empty() { "keys" } else { "inspect" }).named(&kind.name);
             link.key.clone_from(key);
+            let link = is_exact_key(key).then_some(link);
             let key = if key.is_empty() { soft("all keys") } else { text(key) };
-            Row { cells: vec![key, text(&kind.name)], link: Some(link), ..Row::default() }
+            Row { cells: vec![key, text(&kind.name)], link, ..Row::default() }
         })
     });
     Section::table("Pauses", "Key|Kind", &mut rows)

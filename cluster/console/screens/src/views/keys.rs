@@ -5,6 +5,7 @@ use umbel_observe::text::{count, quoted};
 
 use super::durable::{facts, value};
 use super::{allows, titled};
+use crate::place::is_exact_key;
 use crate::screen::{Body, Medium, Row, Screen, Section, Tone, soft, text};
 
 pub(super) fn list(request: &Request, answer: &Answer) -> Screen {
@@ -16,7 +17,7 @@ pub(super) fn list(request: &Request, answer: &Answer) -> Screen {
     };
     let row = |key: &String| Row {
         cells: vec![text(key)],
-        link: Some(about("inspect", key)),
+        link: is_exact_key(key).then(|| about("inspect", key)),
         ..Row::default()
     };
     let keys = Section::table("Keys", "Key", &mut page.keys.iter().map(row));
