@@ -50,6 +50,20 @@ async fn the_large_messages_of_slow_actors_leave_room_for_other_mail() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_locked_row_does_not_stop_its_kind_after_a_lost_answer() {
+    let stage = Stage::<true>::on(&Bench::new(), Options::new()).await;
+    stage.actors.tell("locked", vec![push(1)]).await.unwrap();
+    stage.bench.faults.lock().locked = Some("locked");
+    stage.bench.faults.lock().lost_answers = 1;
+    until(|| stage.bench.faults.lock().lost_answers == 0).await;
+    assert_eq!(stage.play("other", [push(1)]).await, ["1"]);
+    assert!(stage.texts("locked").is_empty());
+    stage.bench.faults.lock().locked = None;
+    stage.drained().await;
+    assert_eq!(stage.texts("locked"), ["1"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_locked_row_delays_only_the_turns_of_its_actor_and_repeats_none() {
     async fn check<const PURE: bool>() {
         let stage = Stage::<PURE>::on(&Bench::new(), Options::new()).await;
