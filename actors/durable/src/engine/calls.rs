@@ -187,11 +187,14 @@ impl Engine {
                 let rate = self.rate.as_mut().expect("only a kind with a rate reserves");
                 rate.reserved(*starts, wait, self.now.instant, chance);
             }
-            (Call::Commit(_), Err(StoreError::Locked(keys)))
-                if !self.flight.is_in_doubt && self.can_leave_out(&keys) =>
-            {
-                self.put_back();
-                self.locked(&keys);
+            (Call::Commit(_), Err(StoreError::Locked(keys))) if self.can_leave_out(&keys) => {
+                if self.flight.is_in_doubt {
+                    // The earlier try may still take effect as a whole. Only a new claim prevents that.
+                    self.abandon_batch("a row is locked, after a commit whose outcome was lost");
+                } else {
+                    self.put_back();
+                    self.locked(&keys);
+                }
             }
             (Call::Commit(_), Err(why @ (StoreError::Fenced { .. } | StoreError::Rejected(_)))) => {
                 self.refused(&why);
