@@ -157,7 +157,7 @@ pub trait Queued {
 
 impl Queued for Waiting {
     fn time(&self) -> i64 {
-        if self.mail.due == 0 { self.mail.sent } else { self.mail.due }
+        self.mail.time()
     }
 
     fn bytes(&self) -> usize {
