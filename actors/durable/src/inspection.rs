@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::DurableError;
 use crate::actors::Actors;
 use crate::durable::Durable;
+use crate::json::unmarked;
 use crate::limits::{self, duration};
 use crate::request::Scope;
 use crate::shared::Shared;
@@ -123,7 +124,7 @@ impl Shared {
             lists.flat_map(|it| it.iter().take(MAIL_MAX)).map(|it| stored(&it.mail)).collect();
         let bytes: usize = rows.iter().map(|it| it.mail.message.len()).sum();
         Ok(Inspection {
-            state: state.flatten().map(|it| it.json),
+            state: state.flatten().map(|it| unmarked(&it.json).into()),
             has_more: mail.len() < rows.len() || bytes >= LIST_BYTES,
             mail,
             is_paused: queues.is_paused(kind, key).await?,
@@ -135,7 +136,7 @@ impl Shared {
 fn stored(mail: &Mail) -> StoredMessage {
     StoredMessage {
         id: mail.id,
-        message: mail.message.clone(),
+        message: unmarked(&mail.message).into(),
         name: mail.name.clone(),
         sent: UNIX_EPOCH + duration(mail.sent),
         due: (mail.due != NEVER).then(|| UNIX_EPOCH + duration(mail.time())),

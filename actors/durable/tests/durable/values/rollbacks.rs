@@ -201,6 +201,12 @@ async fn a_field_that_was_removed_under_0ac809c_fails_no_turn_and_no_message() {
 
 #[tokio::test(start_paused = true)]
 async fn only_a_state_with_a_buffered_part_ends_with_a_space() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Optional {
+        id: u8,
+        #[serde(flatten)]
+        rest: Option<Counted<u8>>,
+    }
     async fn ends_with_space<T>(change: fn(&mut Vec<T>)) -> bool
     where
         T: Serialize + serde::de::DeserializeOwned + Send + 'static,
@@ -211,5 +217,6 @@ async fn only_a_state_with_a_buffered_part_ends_with_a_space() {
     }
     assert!(ends_with_space(|it| it.push(Flat::default())).await);
     assert!(ends_with_space(|it| it.push(Ok::<_, ()>((1, Some(Mixed::Point { x: 1 }))))).await);
+    assert!(ends_with_space(|it| it.push(Optional::default())).await);
     assert!(!ends_with_space(|it| it.push(BTreeMap::from([(1, Contact::default())]))).await);
 }

@@ -49,5 +49,8 @@ async fn a_higher_format_keeps_each_digit_of_wide_integers_and_drops_a_removed_f
         label: format!("№ {}", ids[1]),
         phase: Some(Phase::Open),
     };
-    assert_eq!(bench.state("value", "a"), serde_json::to_string(&expected).ok());
+    assert_eq!(
+        bench.state("value", "a").unwrap().trim_end(),
+        serde_json::to_string(&expected).unwrap()
+    );
 }
