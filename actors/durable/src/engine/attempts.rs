@@ -110,10 +110,12 @@ impl Engine {
         self.tick_after(mail, now).ok().flatten().unwrap_or(NEVER)
     }
 
-    /// Returns whether this mail also stands for later ticks, and is late by more than a usual delay.
-    pub(super) fn merges_ticks(&self, mail: &Mail) -> bool {
-        self.now.wall - mail.due_at() > LATE_MS
-            && self.tick_after(mail, self.now.wall) != self.tick_after(mail, mail.due_at())
+    /// Returns whether a turn also stands for later ticks, and is late by more than a usual delay.
+    pub(super) fn merges_ticks(&self, done: &Done) -> bool {
+        let Some(mail) = done.job.letter().map(|it| &it.mail) else { return false };
+        let (Some(repeat), due) = (&mail.repeat, mail.due_at()) else { return false };
+        self.now.wall - due > LATE_MS
+            && self.tick_after(mail, self.now.wall) != next_tick(repeat, due, due)
     }
 
     fn pause_after(&self, mail: &Mail) -> i64 {

@@ -91,9 +91,6 @@ impl Engine {
                 {
                     let next = self.following_tick(&it.mail);
                     done.effects.mail.extend(next);
-                    if self.merges_ticks(&it.mail) {
-                        self.note(Note::MergedTicks(it.mail.key.clone()));
-                    }
                 }
                 done.answer(answer);
             }
@@ -115,6 +112,9 @@ impl Engine {
                 let mail = it.mail.clone();
                 self.fail(&mut done, &mail, &why);
             }
+        }
+        if self.merges_ticks(&done) {
+            self.note(Note::MergedTicks(done.job.key().clone()));
         }
         done.blocks = done.writes();
         self.queue_up(done);
@@ -183,10 +183,11 @@ impl Engine {
         let holds = self.profile.options.in_order
             && done.failure.as_ref().is_some_and(|it| it.due != NEVER);
         let actor = self.activate(done.job.key());
-        // A tick that is overdue comes before the later mail that was read with the previous one.
-        let mut ticks = done.effects.mail.iter().filter(|it| it.mail.repeat.is_some());
+        // An overdue tick comes before the later mail that is read already. So does the reminder that a late tick sets.
+        let is_tick = done.job.letter().is_some_and(|it| it.mail.repeat.is_some());
+        let mut reminders = done.effects.mail.iter().filter(|it| is_tick && it.mail.name.is_some());
         let holds =
-            holds || ticks.any(|tick| actor.letters().any(|it| tick.mail.due < it.mail.time()));
+            holds || reminders.any(|new| actor.letters().any(|it| new.mail.due < it.mail.time()));
         actor.uncommitted += usize::from(done.blocks);
         if let Some(state) = done.change.state() {
             actor.state = Some(state.cloned());

@@ -7,7 +7,7 @@ use umbel::durable::store::shard_of;
 use umbel::durable::{Options, Which};
 
 use crate::bench::{Bench, until};
-use crate::script::Step::{After, Every, Fail, FailAtFirst, Forget, Postpone};
+use crate::script::Step::{After, Every, Fail, FailAtFirst, Forget, Postpone, Sleep};
 use crate::script::{KIND, SECOND, Script, Stage, push, send};
 
 #[tokio::test(start_paused = true)]
@@ -138,4 +138,15 @@ async fn a_kind_that_catches_up_gives_each_tick_all_its_attempts() {
     until(|| stage.runs("a").len() > 6).await;
     let seen: Vec<_> = stage.runs("a").iter().map(|it| (it.due.as_secs(), it.attempt)).collect();
     assert_eq!(seen[1..7], [(1, 1), (1, 2), (1, 3), (2, 1), (2, 2), (2, 3)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tick_that_is_slower_than_its_period_lets_other_mail_run() {
+    for options in [Options::new(), Options::new().catch_up()] {
+        let stage = Stage::<false>::on(&Bench::new(), options).await;
+        stage.play("a", [Every("x".into(), SECOND, vec![Sleep(2 * SECOND)])]).await;
+        sleep(20 * SECOND).await;
+        stage.actors.tell("a", vec![Forget("x".into())]).await.unwrap();
+        stage.drained().await;
+    }
 }
