@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel::durable::{Actors, DurableError, Durables, MemoryStore};
+use umbel::methods::Error;
 
 use crate::databases::copy;
 use crate::nodes::{Cluster, Member};
@@ -46,7 +47,7 @@ async fn the_tell_of_a_caller_with_a_copy_waits_for_a_holder() {
     leave(&c).await;
     let why = counters.get("k").add().tell().await.unwrap_err();
     assert!(
-        matches!(&why, DurableError::Unavailable(it) if it.contains("another database")),
+        matches!(&why, Error::Durable(DurableError::Unavailable(it)) if it.contains("another database")),
         "{why}"
     );
     let tell = async {
