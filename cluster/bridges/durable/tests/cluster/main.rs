@@ -1,5 +1,6 @@
-//! Durable actors and the shared log, on nodes of one process.
+//! Durable actors and the shared log, on the nodes of a cluster.
 
+mod billing;
 mod busy;
 mod callers;
 mod databases;
