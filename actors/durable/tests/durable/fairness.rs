@@ -138,3 +138,24 @@ async fn other_keys_answer_while_a_pure_actor_computes_for_long_again() {
     };
     assert!(tokio::join!(all.get("slow").render(20_000).ask_owned(), other).0.unwrap());
 }
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Report;
+
+#[umbel::actor(durable)]
+impl Report {
+    /// Blocks its thread, and returns the id of that.
+    pub fn compute(&self) -> String {
+        let began = tokio::time::Instant::now();
+        while began.elapsed() < SECOND / 50 {}
+        format!("{:?}", std::thread::current().id())
+    }
+}
+
+#[tokio::test]
+async fn a_method_that_was_slow_for_one_key_runs_on_another_thread_for_the_next() {
+    let (_system, durables) = Bench::new().start().await;
+    let reports = durables.run::<Report>().await.unwrap();
+    let worker = reports.get("a").compute().await.unwrap();
+    assert_ne!(reports.get("b").compute().await.unwrap(), worker);
+}

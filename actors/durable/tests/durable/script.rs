@@ -29,6 +29,8 @@ pub(crate) enum Step {
     Panic,
     Send(String, Vec<Step>),
     After(String, Duration, Vec<Step>),
+    /// Sets a reminder for this time after the turn was due.
+    AfterDue(Duration, Vec<Step>),
     Every(String, Duration, Vec<Step>),
     Cron(String, Vec<Step>),
     Forget(String),
@@ -88,6 +90,9 @@ impl<const PURE: bool> Durable for Script<PURE> {
                 Step::Send(to, steps) => turn.send(Letter::to::<Self>(&to, &steps)),
                 Step::After(name, delay, steps) => {
                     turn.remind(&name, When::After(delay), own(steps))
+                }
+                Step::AfterDue(delay, steps) => {
+                    turn.remind("due", When::At(turn.due_at() + delay), own(steps))
                 }
                 Step::Every(name, period, steps) => {
                     turn.remind(&name, When::Every(period), own(steps))

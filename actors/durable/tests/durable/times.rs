@@ -7,8 +7,8 @@ use umbel::durable::store::shard_of;
 use umbel::durable::{Options, Which};
 
 use crate::bench::{Bench, until};
-use crate::script::Step::{After, Every, Fail, FailAtFirst, Forget, Postpone, Sleep};
-use crate::script::{KIND, SECOND, Script, Stage, push, send};
+use crate::script::Step::{After, AfterDue, Every, Fail, FailAtFirst, Forget, Postpone, Sleep};
+use crate::script::{KIND, SECOND, Script, Stage, Step, push, send};
 
 #[tokio::test(start_paused = true)]
 async fn after_an_outage_mail_and_reminders_run_in_the_order_of_their_times() {
@@ -149,4 +149,34 @@ async fn a_tick_that_is_slower_than_its_period_lets_other_mail_run() {
         stage.actors.tell("a", vec![Forget("x".into())]).await.unwrap();
         stage.drained().await;
     }
+}
+
+/// Tells one step each 25 s while no holder runs, and returns the texts after one has run them.
+async fn told_in_an_outage<const PURE: bool>(options: Options, steps: &[Step]) -> Vec<String> {
+    let bench = Bench::new();
+    let (_system, caller) = bench.start().await;
+    for step in steps {
+        caller.actors::<Script<PURE>>().tell("a", vec![step.clone()]).await.unwrap();
+        sleep(25 * SECOND).await;
+    }
+    let stage = Stage::<PURE>::on(&bench, options).await;
+    stage.drained().await;
+    stage.texts("a")
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overdue_reminder_that_late_mail_sets_runs_at_its_place() {
+    let first = vec![push("warning"), AfterDue(10 * SECOND, vec![push("expiry")])];
+    let steps = [AfterDue(30 * SECOND, first), push("early"), push("late")];
+    let expected = ["early", "warning", "expiry", "late"];
+    assert_eq!(told_in_an_outage::<true>(Options::new(), &steps).await, expected);
+    assert_eq!(told_in_an_outage::<false>(Options::new(), &steps).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kind_that_catches_up_counts_periods_from_the_time_of_their_message() {
+    let every = |text| Every("x".into(), 10 * SECOND, vec![push(text)]);
+    let steps = [every("old"), every("new"), Forget("x".into())];
+    let texts = told_in_an_outage::<true>(Options::new().catch_up(), &steps).await;
+    assert_eq!(texts, ["old", "old", "new", "new"]);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use umbel::durable::{Actors, DurableError, Durables, MemoryStore};
+use umbel::durable::{Actors, DurableError, Durables, Keys, MemoryStore};
 use umbel::methods::Error;
 
 use crate::databases::copy;
@@ -83,4 +83,23 @@ async fn callers_with_the_right_database_tell_without_a_host_also_if_they_start_
     let counters = b.durables.run::<Counter>().await.unwrap();
     sleep(10 * SECOND).await;
     assert_eq!(counters.get("k").add().await, Ok(4));
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Hook;
+
+#[umbel::actor(durable)]
+impl Hook {
+    pub fn call(&self) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_with_a_copy_stores_no_pause_and_no_tell_to_a_further_kind() {
+    let (cluster, [a, _b, c]) = start().await;
+    c.durables.run::<Hook>().await.unwrap().get("k").call().await.unwrap();
+    let durables = Durables::start(&a.owned, copy(&cluster.1)).await.unwrap();
+    let why = durables.actors::<Counter>().pause(Keys::All).await.unwrap_err();
+    assert!(why.to_string().contains("another database"), "{why}");
+    leave(&c).await;
+    assert!(durables.actors::<Hook>().get("k").call().tell().await.unwrap_err().was_not_handled());
 }
