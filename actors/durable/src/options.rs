@@ -86,7 +86,8 @@ impl Options {
     }
 
     /// Fires each tick of a periodic reminder, in order, however late it is. A tick that fails gets all its
-    /// attempts, and the later ones wait. Default: missed ticks become one.
+    /// attempts, and the later ones wait. A new periodic reminder counts from the [`due_at`](crate::Turn::due_at)
+    /// of its turn. Default: missed ticks become one.
     pub fn catch_up(self) -> Self {
         Self { catch_up: true, ..self }
     }

@@ -216,7 +216,10 @@ impl Record {
             return Err(format!("the reminder `{name}` is for another actor: use `turn.me()`"));
         }
         posted.mail.name = Some(limits::name("name of the reminder", name)?);
-        (posted.mail.due, posted.mail.repeat) = when.plan(self.now)?;
+        // A late turn must not skip the ticks that were due while it waited.
+        let catches_up = self.setting.options.catch_up && !matches!(when, When::After(_));
+        let from = self.start.due_at.filter(|_| catches_up).map_or(self.now, limits::duration);
+        (posted.mail.due, posted.mail.repeat) = when.plan(from)?;
         Ok(posted)
     }
 

@@ -82,6 +82,14 @@ impl Done {
         })
     }
 
+    /// Returns the earliest time of the reminders that a turn of mail sets. One that is not after this mail does not
+    /// count, because a chain of those would hold back all other mail for ever.
+    pub(super) fn next_reminder(&self) -> Option<i64> {
+        let own = self.job.letter()?.mail.due_at();
+        let reminders = self.effects.mail.iter().filter(|it| it.mail.name.is_some());
+        reminders.map(|it| it.mail.due).filter(|due| *due > own).min()
+    }
+
     pub(super) fn writes(&self) -> bool {
         let Effects { mail, forgotten, events } = &self.effects;
         !(matches!((&self.change, &self.job), (Change::None, Job::Request(_)))

@@ -180,14 +180,10 @@ impl Engine {
         });
         let sees_receipt = !self.omits(Safeguard::SeesOwnReceipt);
         let drops = !done.effects.forgotten.is_empty() && !self.omits(Safeguard::DropsForgotten);
+        let next_due = done.next_reminder();
         let holds = self.profile.options.in_order
             && done.failure.as_ref().is_some_and(|it| it.due != NEVER);
         let actor = self.activate(done.job.key());
-        // An overdue tick comes before the later mail that is read already. So does the reminder that a late tick sets.
-        let is_tick = done.job.letter().is_some_and(|it| it.mail.repeat.is_some());
-        let mut reminders = done.effects.mail.iter().filter(|it| is_tick && it.mail.name.is_some());
-        let holds =
-            holds || reminders.any(|new| actor.letters().any(|it| new.mail.due < it.mail.time()));
         actor.uncommitted += usize::from(done.blocks);
         if let Some(state) = done.change.state() {
             actor.state = Some(state.cloned());
@@ -197,12 +193,20 @@ impl Engine {
         {
             actor.receipts.entry(id.clone()).or_default().1 = Some(Some(Receipt::clone(receipt)));
         }
-        if drops || holds {
-            for job in actor.extract(
-                |job| matches!(job, Job::Mail(it) if holds || done.effects.forgets(&it.mail)),
-            ) {
-                self.settle(job, Outcome::Later(String::new()));
-            }
+        // Mail that is read already must not pass a new reminder that is overdue. A later read brings both.
+        let kept = match next_due {
+            _ if holds => 0,
+            Some(due) => actor.letters().take_while(|it| it.mail.time() <= due).count(),
+            None => actor.mail.len(),
+        };
+        let mut dropped = actor.mail.split_off(kept);
+        if drops {
+            dropped.extend(
+                actor.extract(|job| matches!(job, Job::Mail(it) if done.effects.forgets(&it.mail))),
+            );
+        }
+        for job in dropped {
+            self.settle(job, Outcome::Later(String::new()));
         }
         let safeguard =
             if done.writes() { Safeguard::AnswerWaits } else { Safeguard::ReadChecksStamp };
