@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::TimeSlice;
 
 use self::calls::{perform, publish};
-use self::slow::{Rest, SlowKeys};
+use self::slow::{Rest, SlowTurns};
 use crate::durable::turn::Setting;
 use crate::engine::{Ending, Engine, Now, Output, Profile, Reply, Start};
 use crate::health::Reporter;
@@ -51,7 +51,7 @@ struct Worker {
     setting: Arc<Setting>,
     engine: Engine,
     reporter: Reporter,
-    slow: SlowKeys,
+    slow: SlowTurns,
     /// A turn has no ending if its lease has ended first.
     turns: JoinSet<(Arc<str>, u64, Option<Ending>)>,
     running: BTreeMap<u64, (AbortHandle, RunningTurn)>,
@@ -83,7 +83,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         setting,
         engine,
         reporter,
-        slow: SlowKeys::default(),
+        slow: SlowTurns::default(),
         turns: JoinSet::new(),
         running: BTreeMap::new(),
         call: None,
@@ -196,8 +196,11 @@ impl Worker {
             start.is_mail && !is_pure && self.setting.system.buggify("durable.turn.twice");
         let lost = repeats.then(|| run(start.clone()));
         let is_mail = start.is_mail;
-        let begun =
-            if is_pure { self.slow.run(&key, run(start)) } else { Err(Rest::Here(run(start))) };
+        let begun = if is_pure {
+            self.slow.run(&key, slow::method_of(&start.message), run(start))
+        } else {
+            Err(Rest::Here(run(start)))
+        };
         let running = match begun {
             Ok(ending) => return self.engine.ended(&key, turn, ending),
             Err(rest) => rest,
