@@ -51,9 +51,10 @@ pub trait Cluster: Send + Sync + 'static {
     fn compare_store(&self, kind: &'static str, store: Arc<dyn Store>);
 
     /// Returns whether the holders of a kind have another store, after a comparison that takes at most `within`.
-    ///
-    /// Returns `true` also while this node wants to run any kind, and has not proved that it shares its store.
-    fn doubts_store(&self, kind: &'static str, within: Duration) -> BoxFuture<'_, bool>;
+    fn has_other_store<'a>(&'a self, kind: &'a str, within: Duration) -> BoxFuture<'a, bool>;
+
+    /// Returns whether this node wants to run a kind, and has not proved that its store is that of the others.
+    fn doubts_store(&self) -> bool;
 
     /// Sends a request to the holder of its key, once.
     ///

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Time for the comparison of a store with that of the holders, which may all be down.
+pub(crate) const COMPARE_WITHIN: Duration = Duration::from_secs(1);
+
 /// Maximum length of a key, an id and the name of a reminder.
 pub const KEY_BYTES_MAX: usize = 256;
 

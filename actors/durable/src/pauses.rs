@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use crate::actors::Actors;
 use crate::durable::Durable;
-use crate::limits;
-use crate::store::queues::ALL_KEYS;
+use crate::limits::{self, COMPARE_WITHIN};
+use crate::shared::Shared;
+use crate::store::queues::{ALL_KEYS, Queues};
 use crate::store::{StoreError, shard_of, shards};
 
 /// Maximum number of pauses on a page.
@@ -30,7 +31,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns the error of the store. A [`Store`](crate::Store) of your own has no pauses.
     pub async fn pause(&self, keys: Keys<'_>) -> Result<(), StoreError> {
-        self.client.shared.queues()?.pause(A::KIND, &keys.stored()?).await?;
+        self.client.shared.queues_of(A::KIND).await?.pause(A::KIND, &keys.stored()?).await?;
         self.hint(keys);
         Ok(())
     }
@@ -40,7 +41,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns the error of the store.
     pub async fn resume(&self, keys: Keys<'_>) -> Result<(), StoreError> {
-        self.client.shared.queues()?.resume(A::KIND, &keys.stored()?).await?;
+        self.client.shared.queues_of(A::KIND).await?.resume(A::KIND, &keys.stored()?).await?;
         self.hint(keys);
         Ok(())
     }
@@ -59,6 +60,19 @@ impl<A: Durable> Actors<A> {
             Keys::One(key) => hint(shard_of(key)),
             Keys::All => shards().for_each(hint),
         }
+    }
+}
+
+impl Shared {
+    /// Returns the queues of this node's store, unless the holders of a kind have another one.
+    pub(crate) async fn queues_of(&self, kind: &str) -> Result<&dyn Queues, StoreError> {
+        if let Some(cluster) = &self.cluster
+            && cluster.has_other_store(kind, COMPARE_WITHIN).await
+        {
+            let why = format!("the holders of `{kind}` have another database than this node");
+            return Err(StoreError::Unavailable(why));
+        }
+        self.queues()
     }
 }
 

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::{Client, PAUSES};
 use crate::DurableError::{self, Failed, IdReused, Unavailable, Unknown};
 use crate::ids;
-use crate::limits::{millis, reason};
+use crate::limits::{COMPARE_WITHIN, millis, reason};
 use crate::options::Options;
 use crate::probe::{Cause, Step};
 use crate::request::{BEHIND_TELLS, Outcome, Position, Request};
@@ -15,9 +15,6 @@ use crate::store::{Commit, Lookup, Mail, NewReceipt, Posted, Read, Receipt, Stor
 
 /// Time for the check of the store. A holder may appear meanwhile, and may reach the database.
 const CHECK_WITHIN: Duration = Duration::from_secs(2);
-
-/// Time for the comparison of the store with that of the holders, which may all be down.
-const COMPARE_WITHIN: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Lets the cluster find out whether the holders would see a tell in this node's store.
@@ -44,7 +41,8 @@ impl Client {
                 .ok()?
                 .stamps;
             if !matches!(stamps[..], [Some(_)])
-                || cluster.doubts_store(self.kind, (within / 4).min(COMPARE_WITHIN)).await
+                || cluster.doubts_store()
+                || cluster.has_other_store(self.kind, (within / 4).min(COMPARE_WITHIN)).await
             {
                 return None;
             }

@@ -124,8 +124,8 @@ async fn set_pause(
 ) -> Result<u64, StoreError> {
     let key = if key.is_empty() { Keys::All } else { Keys::One(key) }.stored()?;
     match control {
-        Control::Pause => shared.queues()?.pause(kind, &key).await?,
-        _ => shared.queues()?.resume(kind, &key).await?,
+        Control::Pause => shared.queues_of(kind).await?.pause(kind, &key).await?,
+        _ => shared.queues_of(kind).await?.resume(kind, &key).await?,
     }
     Ok(0)
 }

@@ -2,8 +2,6 @@
 //!
 //! It runs in the background, because a tell needs the verdict when those nodes are down.
 
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -35,7 +33,7 @@ pub(crate) struct Comparison {
     name: String,
     /// The start of the last comparison. It is locked until that has ended.
     began: Mutex<Option<Instant>>,
-    differs: AtomicBool,
+    differs: parking_lot::Mutex<Option<bool>>,
 }
 
 impl Comparison {
@@ -45,12 +43,12 @@ impl Comparison {
         kind: &'static str,
         name: String,
     ) -> Self {
-        Self { owned, store, kind, name, began: Mutex::default(), differs: AtomicBool::default() }
+        Self { owned, store, kind, name, began: Mutex::default(), differs: None.into() }
     }
 
     /// Returns whether the last comparison with a result has found another store.
-    pub(crate) fn differs(&self) -> bool {
-        self.differs.load(Relaxed)
+    pub(crate) fn differs(&self) -> Option<bool> {
+        *self.differs.lock()
     }
 
     /// Compares the stores, unless that has just happened. Returns whether they are the same, if this call proves it.
@@ -64,7 +62,7 @@ impl Comparison {
         let marks = StoreMarks { store: self.store.clone(), kind, failover: Failover::AfterLease };
         let is_same =
             compare_database(&self.owned, &self.name, SHARDS as u16, Box::new(marks)).await?;
-        let has_differed = self.differs.swap(!is_same, Relaxed);
+        let has_differed = self.differs.lock().replace(!is_same) == Some(true);
         if !is_same && !has_differed {
             tracing::warn!(
                 target: "umbel", kind,

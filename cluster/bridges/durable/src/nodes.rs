@@ -78,8 +78,11 @@ impl Home<OnCluster> for Ownership {
 }
 
 impl Nodes {
-    fn comparison(&self, kind: &str) -> Option<Arc<Comparison>> {
-        self.known.lock().comparisons.get(kind).cloned()
+    /// Returns the verdict on this node's store for a kind, or else that for any other kind.
+    fn differs(&self, kind: &str) -> bool {
+        let all = &self.known.lock().comparisons;
+        let own = all.get(kind).and_then(|it| it.differs());
+        own.unwrap_or_else(|| all.values().any(|it| it.differs() == Some(true)))
     }
 
     async fn find(&self, kind: &'static str) -> Result<Entities<Shard>, String> {
@@ -181,16 +184,19 @@ impl Cluster for Nodes {
         });
     }
 
-    fn doubts_store(&self, kind: &'static str, within: Duration) -> BoxFuture<'_, bool> {
+    fn has_other_store<'a>(&'a self, kind: &'a str, within: Duration) -> BoxFuture<'a, bool> {
         Box::pin(async move {
-            if !self.known.lock().undeclared.is_empty() {
-                return true;
+            let comparison = self.known.lock().comparisons.get(kind).cloned();
+            if let Some(comparison) = comparison {
+                // Without an answer, the last verdict counts.
+                let _ = timeout(within, comparison.refresh()).await;
             }
-            let Some(comparison) = self.comparison(kind) else { return true };
-            // Without an answer, the last verdict counts.
-            let _ = timeout(within, comparison.refresh()).await;
-            comparison.differs()
+            self.differs(kind)
         })
+    }
+
+    fn doubts_store(&self) -> bool {
+        !self.known.lock().undeclared.is_empty()
     }
 
     fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>> {
@@ -210,7 +216,7 @@ impl Cluster for Nodes {
             let began = Instant::now();
             let is_tell = request.is_tell;
             let later = |mut why: String| {
-                if is_tell && self.comparison(kind).is_some_and(|it| it.differs()) {
+                if is_tell && self.differs(kind) {
                     why.push_str(OTHER_DATABASE);
                 }
                 Outcome::Later(why)
