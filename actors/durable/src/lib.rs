@@ -33,6 +33,7 @@
 //! | [`store`] | the interface of a database |
 
 mod actors;
+mod catch_up;
 mod check;
 mod client;
 mod dead;

@@ -69,7 +69,9 @@ impl Shared {
         if let Some(cluster) = &self.cluster
             && cluster.has_other_store(kind, COMPARE_WITHIN).await
         {
-            let why = format!("the holders of `{kind}` have another database than this node");
+            let why = format!(
+                "this node cannot pause or resume `{kind}`, because holders have another database"
+            );
             return Err(StoreError::Unavailable(why));
         }
         self.queues()

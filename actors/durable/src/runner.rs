@@ -97,6 +97,9 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
     if seen.is_some() && seen != actor.encode(&unknown).ok() {
         warn_of_lost_change(&turn.record.setting, A::KIND);
     }
+    if let Some(backdating) = turn.record.backdating() {
+        backdating.await;
+    }
     conclude(turn.record, answer, (!only_reads).then_some(&actor as _), &unknown)
 }
 

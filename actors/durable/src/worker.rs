@@ -66,6 +66,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     let Parts { shared, profile, .. } = &parts;
     let setting = Arc::new(Setting {
         system: shared.system.clone(),
+        store: shared.store.clone(),
         options: profile.options.clone(),
         turn_seconds: metrics::histogram!("umbel_durable_turn_seconds", "kind" => profile.kind),
         has_warned: false.into(),

@@ -7,11 +7,13 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 use umbel_actors::__private::inspect::Label;
 use umbel_actors::System;
 use umbel_actors::methods::Interface;
 
+use crate::catch_up;
 use crate::durable::letter::Letter;
 use crate::durable::methods::Implements;
 use crate::durable::reference::Reference;
@@ -20,7 +22,7 @@ use crate::engine::{Effects, Start};
 use crate::json;
 use crate::limits::{self, TURN_BYTES_MAX, TURN_ITEMS_MAX};
 use crate::options::Options;
-use crate::store::Posted;
+use crate::store::{Posted, Store};
 use crate::when::When;
 
 /// One turn of the durable actor `A`. All that a handler does through it commits with the state, or not at all.
@@ -50,6 +52,7 @@ pub(crate) struct Record {
 /// The surroundings of all turns of a kind on a node.
 pub(crate) struct Setting {
     pub(crate) system: System,
+    pub(crate) store: Arc<dyn Store>,
     pub(crate) options: Options,
     pub(crate) turn_seconds: metrics::Histogram,
     /// True once the change of a reading turn was logged.
@@ -204,6 +207,18 @@ impl Record {
         }
     }
 
+    /// Returns the work that lets new periodic reminders catch up, if there is any.
+    pub(crate) fn backdating(&mut self) -> Option<BoxFuture<'_, ()>> {
+        let (since, mail) = (self.start.periods_since?, &mut self.effects.mail);
+        mail.iter().find(|it| it.mail.repeat.is_some())?;
+        Some(Box::pin(catch_up::backdate(
+            &*self.setting.store,
+            mail,
+            since,
+            limits::millis(self.now),
+        )))
+    }
+
     fn reminder(
         &self,
         kind: &str,
@@ -216,10 +231,7 @@ impl Record {
             return Err(format!("the reminder `{name}` is for another actor: use `turn.me()`"));
         }
         posted.mail.name = Some(limits::name("name of the reminder", name)?);
-        // A late turn must not skip the ticks that were due while it waited.
-        let catches_up = self.setting.options.catch_up && !matches!(when, When::After(_));
-        let from = self.start.due_at.filter(|_| catches_up).map_or(self.now, limits::duration);
-        (posted.mail.due, posted.mail.repeat) = when.plan(from)?;
+        (posted.mail.due, posted.mail.repeat) = when.plan(self.now)?;
         Ok(posted)
     }
 

@@ -81,7 +81,8 @@ impl Engine {
             Ok(due) => (due?, None),
             Err(why) => (NEVER, Some(why.into())),
         };
-        let (id, sent) = (ids::of_tick(mail.id, due), self.now.wall);
+        let id = ids::of_tick(mail.id, due);
+        let sent = if self.profile.options.catch_up { mail.due_at() } else { self.now.wall };
         let mail = Mail { id, sent, due, attempts: 0, error, ..mail.clone() };
         Some(Posted { kind: self.profile.kind, mail })
     }

@@ -82,12 +82,15 @@ impl Done {
         })
     }
 
-    /// Returns the earliest time of the reminders that a turn of mail sets. One that is not after this mail does not
-    /// count, because a chain of those would hold back all other mail for ever.
+    /// Returns the earliest time of the reminders that a turn of mail sets. That of a reminder counts only later
+    /// ones, because a chain of others would hold back all mail for ever.
     pub(super) fn next_reminder(&self) -> Option<i64> {
-        let own = self.job.letter()?.mail.due_at();
+        let own = &self.job.letter()?.mail;
         let reminders = self.effects.mail.iter().filter(|it| it.mail.name.is_some());
-        reminders.map(|it| it.mail.due).filter(|due| *due > own).min()
+        reminders
+            .map(|it| it.mail.due)
+            .filter(|due| own.name.is_none() || *due > own.due_at())
+            .min()
     }
 
     pub(super) fn writes(&self) -> bool {

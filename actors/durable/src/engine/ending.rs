@@ -83,7 +83,7 @@ impl Engine {
                 if !done.effects.mail.is_empty() {
                     ids::assign(self.id_of(&done), &mut done.effects.mail);
                 }
-                for posted in &mut done.effects.mail {
+                for posted in done.effects.mail.iter_mut().filter(|it| it.mail.sent == 0) {
                     posted.mail.sent = self.now.wall;
                 }
                 if let Job::Mail(it) = &done.job

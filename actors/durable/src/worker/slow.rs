@@ -94,7 +94,7 @@ impl SlowTurns {
     }
 }
 
-/// Returns a hash of the first string of a message, which is the name of its method or variant.
+/// Returns a hash of the first string of a message. For an actor with methods, that is the method's name.
 pub(super) fn method_of(message: &str) -> u64 {
     place(message.split('"').nth(1).unwrap_or_default().as_bytes())
 }

@@ -7,7 +7,9 @@ use umbel::durable::store::shard_of;
 use umbel::durable::{Options, Which};
 
 use crate::bench::{Bench, until};
-use crate::script::Step::{After, AfterDue, Every, Fail, FailAtFirst, Forget, Postpone, Sleep};
+use crate::script::Step::{
+    After, AfterDue, Cron, Every, Fail, FailAtFirst, Forget, Postpone, Sleep,
+};
 use crate::script::{KIND, SECOND, Script, Stage, Step, push, send};
 
 #[tokio::test(start_paused = true)]
@@ -179,4 +181,29 @@ async fn a_kind_that_catches_up_counts_periods_from_the_time_of_their_message() 
     let steps = [every("old"), every("new"), Forget("x".into())];
     let texts = told_in_an_outage::<true>(Options::new().catch_up(), &steps).await;
     assert_eq!(texts, ["old", "old", "new", "new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_a_tick_has_passed_does_not_fire_that_tick_again() {
+    async fn check<const PURE: bool>(bench: Bench, is_away: bool) {
+        let options = || Options::new().catch_up().attempts(2).pauses(12 * SECOND, 12 * SECOND);
+        let mut stage = Stage::<PURE>::on(&bench, options()).await;
+        let cron = |text| Cron("*/10 * * * * *".into(), vec![push(text)]);
+        stage.play("a", [cron("old")]).await;
+        stage.actors.tell("a", vec![FailAtFirst, cron("new")]).await.unwrap();
+        until(|| bench.mail(KIND).iter().any(|it| it.mail.attempts == 1)).await;
+        if is_away {
+            stage.system.shutdown(SECOND).await;
+            sleep(45 * SECOND).await;
+            stage = Stage::on(&bench, options()).await;
+        }
+        until(|| stage.texts("a").len() >= 3).await;
+        assert_eq!(stage.texts("a")[..3], ["old", "new", "new"]);
+        let ticks = stage.runs("a").into_iter().map(|it| it.due.as_secs()).filter(|it| *it >= 10);
+        assert_eq!(ticks.take(3).collect::<Vec<_>>(), [10, 20, 30]);
+    }
+    for is_away in [false, true] {
+        check::<true>(Bench::new(), is_away).await;
+        check::<false>(Bench::new(), is_away).await;
+    }
 }
