@@ -209,14 +209,10 @@ impl Record {
 
     /// Returns the work that lets new periodic reminders catch up, if there is any.
     pub(crate) fn backdating(&mut self) -> Option<BoxFuture<'_, ()>> {
-        let (since, mail) = (self.start.periods_since?, &mut self.effects.mail);
+        let since = self.start.due_at.filter(|_| self.setting.options.catch_up)?;
+        let (mail, own) = (&mut self.effects.mail, self.start.reminder.as_deref());
         mail.iter().find(|it| it.mail.repeat.is_some())?;
-        Some(Box::pin(catch_up::backdate(
-            &*self.setting.store,
-            mail,
-            since,
-            limits::millis(self.now),
-        )))
+        Some(Box::pin(catch_up::backdate(&*self.setting.store, mail, since, own)))
     }
 
     fn reminder(

@@ -33,8 +33,6 @@ pub(super) struct Actor {
     pub(super) permit: Option<Permit>,
     /// The time at which the last turn began.
     pub(super) began: i64,
-    /// The time of its latest tick, which may not be committed yet.
-    pub(super) last_tick: i64,
     /// True if the last turn was an ask, so that mail comes next.
     pub(super) was_asked: bool,
     /// True while its pending turns wait for a lock in the database.

@@ -183,6 +183,9 @@ impl Engine {
         let next_due = done.next_reminder();
         let holds = self.profile.options.in_order
             && done.failure.as_ref().is_some_and(|it| it.due != NEVER);
+        // Later mail may look this tick up in the store, so it waits for the commit.
+        let is_tick = done.job.letter().is_some_and(|it| it.mail.repeat.is_some());
+        let holds = holds || is_tick && self.profile.options.catch_up;
         let actor = self.activate(done.job.key());
         actor.uncommitted += usize::from(done.blocks);
         if let Some(state) = done.change.state() {

@@ -49,8 +49,8 @@ pub(crate) struct Start {
     pub(crate) attempt: u32,
     /// The time from which the first attempt at mail was due.
     pub(crate) due_at: Option<i64>,
-    /// The time from which a new periodic reminder counts, if the kind catches up.
-    pub(crate) periods_since: Option<i64>,
+    /// The name of the mail, if it is a reminder.
+    pub(crate) reminder: Option<Arc<str>>,
 }
 
 impl Ready {
@@ -160,11 +160,6 @@ impl Engine {
             Job::Request(asked) => (asked.request.message.clone(), asked.request.token),
             Job::Mail(it) => (it.mail.message.clone(), it.mail.id.cast_unsigned()),
         };
-        let actor = self.activate(job.key());
-        let since = mail.map(|it| it.due_at().max(actor.last_tick));
-        if let Some(tick) = mail.filter(|it| it.repeat.is_some()) {
-            actor.last_tick = actor.last_tick.max(tick.due_at());
-        }
         let start = Start {
             turn,
             key: job.key().clone(),
@@ -176,7 +171,7 @@ impl Engine {
             is_last_attempt: mail.is_none_or(|it| self.is_last_attempt(it, now)),
             attempt: mail.map_or(1, |it| it.attempts.saturating_add(1)),
             due_at: mail.map(Mail::due_at),
-            periods_since: since.filter(|_| self.profile.options.catch_up),
+            reminder: mail.and_then(|it| it.name.clone()),
         };
         self.observe(Step::Began {
             turn,
