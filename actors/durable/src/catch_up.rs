@@ -39,8 +39,8 @@ fn first_tick(repeat: &str, mut since: i64, old: Option<&Mail>) -> Option<(i64, 
     if let Some(old) = old {
         // A tick that has failed has its own time as `sent`.
         let fired_until = old.sent - i64::from(old.is_retry());
-        let has_passed = since <= fired_until || since == old.due_at();
-        if has_passed && old.due != NEVER && old.repeat.as_deref() == Some(repeat) {
+        let continues = old.is_retry() || since <= fired_until || since == old.due_at();
+        if continues && old.due != NEVER && old.repeat.as_deref() == Some(repeat) {
             return Some((fired_until, old.due_at()));
         }
         since = since.max(fired_until);
@@ -84,6 +84,7 @@ mod tests {
         assert_eq!(due("every 10", 10, old(0, 10, 0)), 10, "the tick has the message's time");
         assert_eq!(due("every 10", 5, old(10, 12, 1)), 10, "the tick waits for its retry");
         assert_eq!(due("every 10", 5, old(20, 30, 0)), 30, "two ticks have passed the message");
+        assert_eq!(due("every 10", 35, old(10, 40, 1)), 10, "the message passes that retry");
         assert_eq!(due("every 7", 5, old(20, 30, 0)), 27, "the schedule changes, too");
     }
 }

@@ -83,14 +83,13 @@ impl Done {
     }
 
     /// Returns the earliest time of the reminders that a turn of mail sets. That of a reminder counts only later
-    /// ones, because a chain of others would hold back all mail for ever.
+    /// or periodic ones, because a chain of others would hold back all mail for ever.
     pub(super) fn next_reminder(&self) -> Option<i64> {
         let own = &self.job.letter()?.mail;
-        let reminders = self.effects.mail.iter().filter(|it| it.mail.name.is_some());
-        reminders
-            .map(|it| it.mail.due)
-            .filter(|due| own.name.is_none() || *due > own.due_at())
-            .min()
+        let reminders = self.effects.mail.iter().map(|it| &it.mail).filter(|it| it.name.is_some());
+        let counts =
+            |it: &&Mail| own.name.is_none() || it.repeat.is_some() || it.due > own.due_at();
+        reminders.filter(counts).map(|it| it.due).min()
     }
 
     pub(super) fn writes(&self) -> bool {
