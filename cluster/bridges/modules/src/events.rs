@@ -8,7 +8,7 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 use tokio_util::task::AbortOnDropHandle;
-use umbel_actors::{Overflow, Subscription, Topic, codec};
+use umbel_actors::{Overflow, Subscription, System, Topic, codec};
 use umbel_cluster::{ClusterSubscription, ClusterTopic, Node, TopicError};
 use umbel_modules::{
     EventBus, EventError, EventOptions, EventSource, LocalEvents, Occurrence, Payload,
@@ -76,7 +76,8 @@ impl EventBus for ClusterEvents {
         let subscribed = subscribe_all(&cluster).map_err(|why| topic_error(topic, &why))?;
         let queue = Topic::new(topic);
         let remote = queue.subscribe_with(options.capacity, Overflow::DropOldest);
-        let forwarding = tokio::spawn(forward_from_other_nodes(cluster, subscribed, queue));
+        let system = self.node.system().clone();
+        let forwarding = tokio::spawn(forward_from_other_nodes(system, cluster, subscribed, queue));
         Ok(Box::new(HandlerSource {
             _forwarding: AbortOnDropHandle::new(forwarding),
             local,
@@ -131,6 +132,7 @@ fn subscribe_all(
 
 /// Forwards the events that other nodes have published.
 async fn forward_from_other_nodes(
+    system: System,
     topic: ClusterTopic<Occurrence>,
     mut subscribed: ClusterSubscription<Occurrence>,
     to: Topic<Occurrence>,
@@ -140,6 +142,10 @@ async fn forward_from_other_nodes(
             if event.0.peek::<LocalEvent>().is_none() {
                 to.publish(event);
             }
+        }
+        // In a system that has stopped, each new subscription ends at once.
+        if system.is_stopping() {
+            return;
         }
         // The subscription was disconnected because the whole process was suspended for some
         // seconds. Subscribe again.

@@ -6,9 +6,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use umbel_cluster::Node;
-use umbel_cluster_modules::OnNode;
+use umbel_cluster_modules::{ClusterEvents, OnNode};
 use umbel_modules::{
-    Change, Dependents, Event, Failure, Module, ModuleState, Registration, Runtime, RuntimeBuilder,
+    Change, Dependents, Event, EventBus, EventOptions, Failure, Module, ModuleState, Registration,
+    Runtime, RuntimeBuilder,
 };
 use umbel_services::{CallError, CallOptions, Executed};
 use umbel_testkit::cluster::Cluster;
@@ -203,4 +204,22 @@ async fn on_its_own_node_every_event_of_a_burst_is_handled_exactly_once() {
     }
     until("the other node's event is handled", || handled.lock().last() == Some(&0)).await;
     assert_eq!(handled.lock().len(), 4_001);
+}
+
+#[test]
+fn a_subscription_that_outlives_its_node_does_not_block_the_thread() {
+    let (done, is_done) = std::sync::mpsc::channel();
+    // A task that never yields would also stop the timers of its runtime.
+    std::thread::spawn(move || {
+        let tasks = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        tasks.block_on(async {
+            let node = Cluster::new().node("a", None).await;
+            let bus = ClusterEvents::new(&node);
+            let mut events = bus.subscribe_with("placed", &EventOptions::new()).unwrap();
+            node.leave(SOON).await;
+            tokio::task::yield_now().await;
+            done.send(events.next().await.is_none()).unwrap();
+        });
+    });
+    assert_eq!(is_done.recv_timeout(SOON), Ok(true));
 }
