@@ -1,0 +1,1 @@
+//! A whole application, with one start, one supervision tree and one end.
