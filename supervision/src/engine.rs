@@ -73,6 +73,8 @@ pub struct Engine {
     /// ignores this time. Otherwise a child that fails at each start would be restarted forever if
     /// a sibling is slow to stop.
     uncounted: Duration,
+    /// The child whose restart in the next step does not count against the limit.
+    exempt: Option<ChildId>,
     mode: Mode,
     group_restart: Option<GroupRestart>,
     rng: StdRng,
@@ -102,6 +104,7 @@ impl Engine {
             timers: BTreeSet::new(),
             window: Window::new(config.intensity),
             uncounted: Duration::ZERO,
+            exempt: None,
             mode: Mode::New,
             group_restart: None,
             rng: StdRng::seed_from_u64(config.seed),
@@ -144,6 +147,7 @@ impl Engine {
         if let Mode::Ending(ending) = self.mode {
             self.advance_ending(ending, now);
         }
+        self.exempt = None;
         std::mem::take(&mut self.out)
     }
 
@@ -188,6 +192,11 @@ impl Engine {
         if let Some(child) = self.children.get_mut(&id) {
             child.own_window = Some(Box::new(Window::new(self.config.intensity)));
         }
+    }
+
+    /// Exempts the restart of this child from the restart limit, for the next step.
+    pub(crate) fn exempt(&mut self, id: ChildId) {
+        self.exempt = Some(id);
     }
 
     fn boot(&mut self, now: Duration) {
@@ -298,7 +307,8 @@ impl Engine {
         let stopping = self.group_restart.as_ref().map_or(Duration::ZERO, |group| group.delay(now));
         let child = self.children.get_mut(&id).expect("a child to restart is a known child");
         let window = child.own_window.as_deref_mut().unwrap_or(&mut self.window);
-        if !window.admits(now.saturating_sub(self.uncounted + stopping)) {
+        if self.exempt != Some(id) && !window.admits(now.saturating_sub(self.uncounted + stopping))
+        {
             self.out.push(Command::GiveUp(id));
             if child.is_expendable() {
                 let rules = child.rules;

@@ -296,8 +296,18 @@ impl Shell {
 
     /// Passes an input to the engine and executes the resulting commands.
     async fn run(&mut self, input: Input) {
-        let commands = self.engine.step(self.now(), input);
+        let commands = self.step(input);
         self.execute_all(commands).await;
+    }
+
+    fn step(&mut self, input: Input) -> Vec<Command> {
+        if let Input::Exited(id, _) | Input::StartFailed(id) = &input
+            && let Some(member) = self.members.get(id)
+            && member.spec.is_uncounted.as_ref().is_some_and(|is_uncounted| is_uncounted())
+        {
+            self.engine.exempt(*id);
+        }
+        self.engine.step(self.now(), input)
     }
 
     fn emit(&self, child: Option<ChildId>, what: impl FnOnce() -> EventKind) {

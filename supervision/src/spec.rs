@@ -31,6 +31,7 @@ pub(crate) struct Spec {
     pub(crate) unfinished: UnfinishedTasks,
     pub(crate) rules: ChildRules,
     pub(crate) is_expendable: bool,
+    pub(crate) is_uncounted: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
     pub(crate) shutdown: Shutdown,
     pub(crate) mailbox: Option<Arc<dyn Fn() -> Option<usize> + Send + Sync>>,
     /// True if the user has set `shutdown`.
@@ -160,6 +161,7 @@ impl ChildSpec<()> {
             unfinished: UnfinishedTasks::default(),
             rules,
             is_expendable: false,
+            is_uncounted: None,
             shutdown,
             mailbox: None,
             is_shutdown_set: false,
@@ -212,6 +214,14 @@ impl<H> ChildSpec<H> {
         if self.spec.rules.restart == Restart::Permanent {
             self.spec.rules.restart = Restart::Transient;
         }
+        self
+    }
+
+    /// Sets a function that decides, at each failure, whether the restart is exempt from the restart limit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uncounted_if(mut self, is_uncounted: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        self.spec.is_uncounted = Some(Arc::new(is_uncounted));
         self
     }
 

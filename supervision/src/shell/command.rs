@@ -22,7 +22,7 @@ impl Shell {
         let mut commands = VecDeque::from(commands);
         while let Some(command) = commands.pop_front() {
             if let Some(input) = self.execute(command).await {
-                let follow = self.engine.step(self.now(), input);
+                let follow = self.step(input);
                 commands.extend(follow);
             }
         }
