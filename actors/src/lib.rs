@@ -78,6 +78,7 @@ mod signal;
 pub mod simple;
 mod simulation;
 mod slot;
+mod stages;
 pub mod storage;
 mod sync;
 mod system;
@@ -172,6 +173,10 @@ pub mod __private {
     }
     pub mod simulation {
         pub use crate::simulation::*;
+    }
+    pub mod stages {
+        pub use crate::stages::{Deadline, Stage, Staged};
+        pub use crate::system::Ending;
     }
     pub mod topic {
         pub use crate::topic::LossCount;

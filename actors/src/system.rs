@@ -30,6 +30,7 @@ use crate::trace::Traces;
 use crate::wire::Deliver;
 
 mod builder;
+mod ending;
 mod options;
 mod readings;
 mod report;
@@ -40,6 +41,8 @@ mod trees;
 mod turns;
 
 pub use self::builder::SystemBuilder;
+pub use self::ending::Ending;
+use self::ending::Stages;
 pub use self::options::{ChildOptions, SpawnError, SpawnOptions};
 pub(crate) use self::report::Losses;
 pub use self::report::ShutdownReport;
@@ -88,6 +91,7 @@ struct Inner {
     exports: RwLock<HashMap<u64, Arc<dyn Deliver>>>,
     topics: TopicTable,
     dead_letters: Topic<DeadLetter>,
+    stages: Stages,
     stopping: AtomicBool,
     /// Set when a shutdown has no time left for drains.
     is_hurried: AtomicBool,

@@ -316,6 +316,8 @@ impl Node {
     ///    data is lost. Asks to this node that are still pending fail with [`AskError::LinkLost`].
     /// 4. Shuts the system down as [`System::shutdown`] does, with the rest of `deadline`.
     ///
+    /// Before all of that, a runtime of modules finishes its work and stops, as in [`System::shutdown`].
+    ///
     /// A node with singletons or entities first moves them to other nodes, for at most half of
     /// `deadline`. The steps above share the rest. The report names those that were not handed over.
     /// The turns of durable actors can use 70 % of `deadline`, and the moves then 85 %.
@@ -324,22 +326,12 @@ impl Node {
     /// and the node leaves in the background. The actor can thus finish its work and answer. Use
     /// [`System::stopped`] in `main` to wait for the end.
     pub async fn leave(&self, deadline: Duration) -> ShutdownReport {
-        if self.system().calling_actor().is_none() {
+        if self.system().calling_actor().is_none() && !self.system().is_called_by_staged() {
             return self.leave_and_wait(deadline).await;
         }
-        self.leave_later(Duration::ZERO, deadline);
-        ShutdownReport::default()
-    }
-
-    /// Leaves the cluster in a task of its own.
-    pub(crate) fn leave_later(&self, after: Duration, deadline: Duration) {
         let node = self.clone();
-        tokio::spawn(async move {
-            if !after.is_zero() {
-                tokio::time::sleep(after).await;
-            }
-            node.leave_and_wait(deadline).await
-        });
+        tokio::spawn(async move { node.leave_and_wait(deadline).await });
+        ShutdownReport::default()
     }
 
     /// Waits for the running asks, for a part of the time that is `left`. Describes those that remain.
@@ -384,6 +376,8 @@ impl Node {
     }
 
     async fn leave_and_wait(&self, deadline: Duration) -> ShutdownReport {
+        let ending = self.system().begin_end(deadline);
+        let deadline = if ending.has_work() { ending.finish_work().await } else { deadline };
         let begun = Instant::now();
         let left = || deadline.saturating_sub(begun.elapsed());
         let mut losses = None;
@@ -414,6 +408,7 @@ impl Node {
             report.failed.extend(unmoved);
             account(&mut report);
         }
+        ending.finish(&mut report).await;
         self.inner.transport.simulation().inspect(|machine| machine.left(&report));
         report
     }

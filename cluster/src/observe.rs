@@ -114,7 +114,19 @@ impl ObservedNode for Observed {
 
     fn leave(&self, after: Duration) {
         let _entered = self.application().enter();
-        self.node.leave_later(after, LEAVE_WITHIN);
+        let node = self.node.clone();
+        tokio::spawn(async move {
+            if !after.is_zero() {
+                tokio::time::sleep(after).await;
+            }
+            let within = node
+                .system()
+                .usual_deadline()
+                .get()
+                .map_or(LEAVE_WITHIN, |it| LEAVE_WITHIN.max(*it));
+            node.leave(node.system().announce_end(umbel_actors::Signal::Terminate, within).await)
+                .await
+        });
     }
 
     fn application(&self) -> &Handle {

@@ -144,6 +144,7 @@ impl SystemBuilder {
                 exports: RwLock::default(),
                 topics,
                 dead_letters,
+                stages: Default::default(),
                 stopping: AtomicBool::new(false),
                 is_hurried: AtomicBool::new(false),
                 grace: Default::default(),

@@ -21,7 +21,8 @@ pub struct ShutdownReport {
     /// Number of actors that were killed without being asked to stop, because the deadline had
     /// passed.
     pub unasked: usize,
-    /// The first 1,000 actors that failed during the shutdown, each with its address and the reason.
+    /// The first 1,000 actors that failed during the shutdown, each with its address and the reason. It also
+    /// lists other work that was cut off, such as requests, events and hooks.
     pub failed: Vec<String>,
     /// Number of accepted messages that were not handled. Each is in a
     /// [dead letter](crate::DeadLetter).

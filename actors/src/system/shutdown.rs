@@ -17,11 +17,10 @@ use umbel_supervision::__private::time_to_drain;
 use umbel_supervision::SupervisorRef;
 
 use super::turns::{Pace, turns};
-use super::{Losses, ShutdownReport, SpawnError, System};
+use super::{Ending, Losses, ShutdownReport, SpawnError, System};
 use crate::clock::after;
 use crate::hooks;
 use crate::lifecycle::{Grace, Phase, Request};
-use crate::signal::Signal;
 use crate::slot::{AnySlot, Place, SlotHead, while_draining};
 
 /// The least time that an actor without a supervisor has to stop during a shutdown, from the last message
@@ -68,6 +67,9 @@ impl System {
     /// Drains and stops all actors, the youngest first, and returns by `deadline`. The report names
     /// everything that was lost.
     ///
+    /// A runtime of modules first finishes its requests, jobs and events, within 70 % of `deadline`, and runs
+    /// its hooks. The steps below share the rest. In a module's own handler, this method returns an empty report at once.
+    ///
     /// Each actor handles the messages in its mailbox, so an older actor gets what a younger one
     /// sends in its last hook. Actors of one type that were started in a row stop one by one while
     /// `deadline` leaves time for that, and then together. From 64 such actors, that time is at most 100 ms.
@@ -93,13 +95,17 @@ impl System {
     /// # Panics
     /// Panics outside a tokio runtime.
     pub async fn shutdown(&self, deadline: Duration) -> ShutdownReport {
-        self.inner.grace.get_or_init(|| Grace::of_shutdown(deadline));
-        self.inner.jobs_end.get_or_init(|| after(Self::time_for_jobs(deadline)));
-        self.inner.stopping.store(true, Ordering::Release);
+        let ending = self.begin_end(deadline);
+        if !ending.has_work() {
+            self.begin_stopping(deadline);
+        } else if self.is_called_by_staged() {
+            tokio::spawn(self.clone().stop_all(ending, deadline, None));
+            return ShutdownReport::default();
+        }
         let (turn, its_turn) = oneshot::channel();
         let top = hooks::with(|current| current.slot.head().top());
         let caller = self.calling_actor().zip(top).map(|(cell, top)| Caller { top, cell, turn });
-        let work = tokio::spawn(self.clone().stop_all(deadline, caller));
+        let work = tokio::spawn(self.clone().stop_all(ending, deadline, caller));
         tokio::select! {
             biased;
             report = work => report.unwrap_or_default(),
@@ -107,10 +113,10 @@ impl System {
         }
     }
 
-    /// Waits for a [signal](Signal::next), then shuts down within `deadline`. A second signal kills
+    /// Waits for a [signal](crate::Signal::next), then shuts down within `deadline`. A second signal kills
     /// all actors that are still running.
     ///
-    /// Also returns if the system is shut down in another way.
+    /// Also returns if the system is shut down in another way, with the report of that shutdown.
     ///
     /// ```no_run
     /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -130,19 +136,32 @@ impl System {
     /// stopped then.
     pub async fn shutdown_on_signal(&self, deadline: Duration) -> io::Result<ShutdownReport> {
         let signal = tokio::select! {
-            signal = Signal::next() => signal?,
-            () = self.stopped() => return Ok(ShutdownReport::default()),
+            signal = self.ending_signal() => signal?,
+            report = self.final_report() => return Ok(report),
         };
         tracing::info!(target: "umbel", system = self.name(), %signal, ?deadline, "shutting down");
         let report = tokio::select! {
             biased;
-            report = self.shutdown(deadline) => report,
-            _ = Signal::next() => self.shutdown(Duration::ZERO).await,
+            report = async { self.shutdown(self.announce_end(signal, deadline).await).await } => report,
+            _ = self.ending_signal() => self.shutdown(Duration::ZERO).await,
         };
         Ok(ShutdownReport { signal: Some(signal), ..report })
     }
 
-    async fn stop_all(self, deadline: Duration, caller: Option<Caller>) -> ShutdownReport {
+    fn begin_stopping(&self, deadline: Duration) {
+        self.inner.grace.get_or_init(|| Grace::of_shutdown(deadline));
+        self.inner.jobs_end.get_or_init(|| after(Self::time_for_jobs(deadline)));
+        self.inner.stopping.store(true, Ordering::Release);
+    }
+
+    async fn stop_all(
+        self,
+        ending: Ending,
+        deadline: Duration,
+        caller: Option<Caller>,
+    ) -> ShutdownReport {
+        let deadline = if ending.has_work() { ending.finish_work().await } else { deadline };
+        self.begin_stopping(deadline);
         let (drains_end, end) = (after(time_to_drain(deadline)), after(deadline));
         let hurry = async {
             sleep_until(drains_end).await;
@@ -164,6 +183,7 @@ impl System {
         })
         .await;
         self.inner.losses.lock().add_to(&mut report);
+        ending.finish(&mut report).await;
         if !report.is_clean() {
             let report = report.summary();
             tracing::warn!(target: "umbel", system = self.name(), %report, "the shutdown lost work");

@@ -15,6 +15,7 @@ use umbel_cluster::{Node, NodeBuilder};
 use crate::error::HostError;
 use crate::files::CertificateFiles;
 use crate::probes::Probes;
+use crate::server::Server;
 use crate::watch::CertificateWatch;
 
 /// Default time to leave. It fits into the 30 s that Kubernetes gives a pod by default.
@@ -30,6 +31,7 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(20);
 pub struct Host {
     node: Node,
     probes: Arc<Probes>,
+    server: Arc<Server>,
     task: AbortOnDropHandle<Result<ShutdownReport, HostError>>,
 }
 
@@ -64,12 +66,55 @@ impl Host {
     /// Lets the node become ready, and waits until it has left. Call it when the program has started
     /// its ownership and its actors.
     ///
-    /// The node leaves at a signal, or by `umbel leave`. In the second case the report is empty.
+    /// The node leaves at a signal, or by `umbel leave`. A runtime of modules on the node finishes its work first.
+    /// A program with a server of its own calls [`Host::serve`] instead.
     ///
     /// # Errors
     /// Returns [`HostError::Interrupted`] at a second signal, and [`HostError::Stopped`] if the node
     /// stops for another reason. The program should then exit with a failure.
     pub async fn run(self) -> Result<ShutdownReport, HostError> {
+        self.server.is_running.send_replace(Some(false));
+        self.until_left().await
+    }
+
+    /// Runs like [`Host::run`], together with the program's own server, which should end at [`Host::stopping`].
+    ///
+    /// The node leaves only after the server has ended, so running requests can still call all actors. The
+    /// server has 70 % of the time to leave. The report names it if it takes longer, or returns an error.
+    /// Such an error also makes the node leave.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Host::run`].
+    pub async fn serve<T, E: fmt::Display>(
+        self,
+        server: impl IntoFuture<Output = Result<T, E>>,
+    ) -> Result<ShutdownReport, HostError> {
+        let (state, mut failure) = (self.server.clone(), None);
+        state.is_running.send_replace(Some(true));
+        let serving = async {
+            failure = server.await.err().map(|why| format!("the program's server ({why})"));
+            state.is_running.send_replace(Some(false));
+            if failure.is_some() {
+                state.failed.notify_one();
+            }
+            pending().await
+        };
+        let mut report: ShutdownReport = tokio::select! {
+            biased;
+            never = serving => never,
+            report = self.until_left() => report?,
+        };
+        report.failed.extend(failure);
+        Ok(report)
+    }
+
+    /// Waits until servers should take no more requests. It suits axum's `with_graceful_shutdown`.
+    pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut should_stop = self.server.should_stop.subscribe();
+        async move { drop(should_stop.wait_for(|it| *it).await) }
+    }
+
+    async fn until_left(self) -> Result<ShutdownReport, HostError> {
         tokio::select! {
             biased;
             ended = self.task => ended.unwrap_or(Err(HostError::Stopped)),
@@ -126,9 +171,20 @@ impl HostBuilder {
             let node = node.start().await?;
             probes.attach(&node);
             let watch = files.map(|files| CertificateWatch::new(&node, files));
-            let process = Process { node: node.clone(), probes: probes.clone(), signals };
+            node.system().usual_deadline().get_or_init(|| leave_within);
+            if watch.is_some() {
+                node.system().survive_hangup();
+            }
+            let server = Arc::new(Server::default());
+            node.system().add_staged(Arc::<Server>::downgrade(&server));
+            let process = Process {
+                node: node.clone(),
+                server: server.clone(),
+                probes: probes.clone(),
+                signals,
+            };
             let task = AbortOnDropHandle::new(tokio::spawn(process.run(watch, leave_within)));
-            Ok(Host { node, probes, task })
+            Ok(Host { node, probes, server, task })
         })
     }
 }
@@ -137,6 +193,7 @@ impl HostBuilder {
 struct Process {
     node: Node,
     probes: Arc<Probes>,
+    server: Arc<Server>,
     signals: Signals,
 }
 
@@ -148,15 +205,29 @@ impl Process {
     ) -> Result<ShutdownReport, HostError> {
         // The node drops its observer when it stops.
         let observer = self.node.observer();
-        let signal = self.until_stopped(watch).await;
+        let (server, system) = (self.server.clone(), self.node.system().clone());
+        let signal = tokio::select! {
+            biased;
+            signal = self.until_stopped(watch) => signal,
+            () = server.failed.notified() => {
+                self.probes.leaving();
+                return Ok(self.node.leave(leave_within).await);
+            }
+        };
         self.probes.leaving();
         let Some(signal) = signal else {
             let is_asked = observer.is_some_and(|observer| observer.is_asked_to_leave());
-            return if is_asked { Ok(ShutdownReport::default()) } else { Err(HostError::Stopped) };
+            return if is_asked {
+                Ok(system.final_report().await)
+            } else {
+                Err(HostError::Stopped)
+            };
         };
         tracing::info!(target: "umbel", %signal, "leaving the cluster");
+        let leave =
+            async { self.node.leave(system.announce_end(signal, leave_within).await).await };
         tokio::select! {
-            report = self.node.leave(leave_within) => Ok(report),
+            report = leave => Ok(report),
             signal = self.signals.next() => Err(HostError::Interrupted(signal)),
         }
     }

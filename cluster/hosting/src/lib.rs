@@ -30,6 +30,7 @@ mod files;
 mod host;
 mod http;
 mod probes;
+mod server;
 mod systemd;
 mod watch;
 
