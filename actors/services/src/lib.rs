@@ -92,6 +92,7 @@ mod error;
 mod failure;
 mod figures;
 mod host;
+mod keyed;
 mod message;
 mod method;
 mod middleware;
@@ -119,6 +120,7 @@ pub use error::{CallError, Executed};
 pub use failure::Failure;
 pub use figures::{Figures, ResponseTimes};
 pub use host::{HostOptions, ServiceChild, ServiceHost, ServiceRef, ServiceView};
+pub use keyed::{Keyed, ServeKeyed};
 pub use message::{Request, ServiceMessage};
 pub use method::Method;
 pub use middleware::{
@@ -137,3 +139,9 @@ pub use services::{
 };
 pub use umbel_config::{Problem as ConfigProblem, Source as ConfigSource, Tree as ConfigTree};
 pub use {serde_json, tower};
+
+/// Items for Umbel's own crates and for generated code. They can change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::keyed::{Keyed, KeyedMethod, ServeKeyed};
+}

@@ -175,7 +175,9 @@ impl<A: Serve> Route<Invocation<A>> for Through {
 }
 
 /// Converts the error of a method. One that may be an outage has the same effect as after `?` into a [`Failure`].
-fn failure<A: Interface, M: ServedMethod<A>>(why: ErrOf<A, M>) -> Failure {
+pub(crate) fn failure<A: Interface, M: methods::Method<A, Returns: ServedReturns>>(
+    why: ErrOf<A, M>,
+) -> Failure {
     let any: &dyn Any = &why;
     if let Some(failure) = any.downcast_ref::<Failure>() {
         return failure.clone();

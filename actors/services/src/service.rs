@@ -161,7 +161,7 @@ impl<S: Service> Methods<S> {
         self.add(Entry { name: M::NAME, execute })
     }
 
-    fn add(mut self, entry: Entry<S>) -> Self {
+    pub(crate) fn add(mut self, entry: Entry<S>) -> Self {
         if self.by_name.insert(entry.name, self.entries.len()).is_some() {
             self.duplicate = Some(entry.name);
         }
@@ -251,7 +251,7 @@ fn execute_batch<S: HandleBatch<M>, M: Method>(
     })
 }
 
-fn bad_request<M: Method>(why: crate::payload::PayloadError) -> CallError {
+pub(crate) fn bad_request<M: Method>(why: impl fmt::Display) -> CallError {
     CallError::BadRequest { method: M::NAME.into(), why: why.to_string() }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Most of them are a known bound under a name of its own, so that the compiler can explain it.
 
+#[cfg(all(feature = "durable", feature = "services"))]
+mod served;
 mod stored;
 
 use std::marker::PhantomData;
@@ -11,6 +13,8 @@ pub use umbel_actors::__private::methods::{
 };
 pub use umbel_actors::__report as report;
 
+#[cfg(all(feature = "durable", feature = "services"))]
+pub use self::served::serve;
 pub use self::stored::{IsHandle, IsNoHandle, Stored};
 use crate::methods::serde::Serialize;
 use crate::methods::serde::de::DeserializeOwned;
@@ -185,6 +189,14 @@ pub trait WithEntity {}
     note = "write `#[umbel::actor(service)]`, which needs the feature `services`"
 )]
 pub trait WithService {}
+
+/// The parameter of a function that a handle does not have. No type implements it.
+#[diagnostic::on_unimplemented(
+    message = "the service of a durable actor takes requests with a key",
+    label = "not available for this handle",
+    note = "write `services.call(name, account::Withdraw {{ key, amount }})`, or call the actor by `actors.get(key)`"
+)]
+pub trait WithoutKey {}
 
 /// The parameter of a function that a handle does not have. No type implements it.
 #[diagnostic::on_unimplemented(

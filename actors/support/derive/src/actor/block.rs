@@ -275,7 +275,16 @@ impl Block {
         format_ident!("{}{}Args", self.ident, method.variant(), span = method.ident.span())
     }
 
-    /// Returns that struct as a type.
+    /// Returns the name of the struct with a method's request. That of a durable actor also has the key.
+    pub(super) fn request_ident(&self, method: &Method) -> Ident {
+        let arguments = self.arguments_ident(method);
+        match self.options.durable {
+            Some(_) => format_ident!("{}WithKey", arguments),
+            None => arguments,
+        }
+    }
+
+    /// Returns the struct with a method's arguments as a type.
     pub(super) fn arguments(&self, method: &Method) -> TokenStream {
         let (ident, (_, with, _)) = (self.arguments_ident(method), self.generics.split_for_impl());
         quote!(#ident #with)

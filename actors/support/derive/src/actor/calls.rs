@@ -121,11 +121,10 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
     let ((of, with, such), quiet) = (block.generics.split_for_impl(), quiet());
     let (arguments, calls, variant) =
         (block.arguments(method), block.named("Calls"), method.variant());
-    let mut definition = definition(block, method, Purpose::Call);
-    if block.options.tools.is_some() && block.serves(method) {
-        definition =
-            if_feature("agents", &self::definition(block, method, Purpose::Tool), &definition);
-    }
+    let definition = match block.serves(method) && block.options.durable.is_none() {
+        true => request_definition(block, method),
+        false => definition(block, method, Purpose::Call),
+    };
     let (returns, clone) = (at(method.answer.span(), method.returns()), clone(block, method));
     let takes_reply = method.takes_reply().then(|| {
         quote!(
@@ -161,10 +160,20 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
     }
 }
 
+/// Returns the struct that a service takes for a method.
+pub(super) fn request_definition(block: &Block, method: &Method) -> TokenStream {
+    let plain = definition(block, method, Purpose::Request);
+    match block.options.tools {
+        Some(_) => if_feature("agents", &definition(block, method, Purpose::Tool), &plain),
+        None => plain,
+    }
+}
+
 #[derive(Clone, Copy, PartialEq)]
 enum Purpose {
     Call,
-    /// The struct also has a schema, and a model reads its documentation.
+    Request,
+    /// The request also has a schema, and a model reads its documentation.
     Tool,
 }
 
@@ -186,7 +195,14 @@ fn definition(block: &Block, method: &Method, purpose: Purpose) -> TokenStream {
         let skip = has_serde.then(|| quote!(#[serde(skip)]));
         quote!(#skip __actor: ::core::marker::PhantomData<fn(&#subject)>)
     });
-    let (ident, title) = (block.arguments_ident(method), method.variant().unraw().to_string());
+    let (ident, key) = match purpose != Purpose::Call && block.options.durable.is_some() {
+        true => {
+            let about = format!("The key that identifies the {}.", block.name());
+            (block.request_ident(method), quote!(#[doc = #about] pub key: ::std::string::String,))
+        }
+        false => (block.arguments_ident(method), quote!()),
+    };
+    let title = method.variant().unraw().to_string();
     let serde = has_serde.then(|| {
         quote_spanned! {span=>
             #[derive(::umbel::methods::serde::Serialize, ::umbel::methods::serde::Deserialize)]
@@ -202,7 +218,7 @@ fn definition(block: &Block, method: &Method, purpose: Purpose) -> TokenStream {
         },
         false => quote!(#[doc = #about]),
     };
-    quote!(#quiet #serde #docs #visibility struct #ident #of #such { #(#fields,)* #marker })
+    quote!(#quiet #serde #docs #visibility struct #ident #of #such { #key #(#fields,)* #marker })
 }
 
 fn serde(Argument { name, has_default, serde, .. }: &Argument) -> TokenStream {

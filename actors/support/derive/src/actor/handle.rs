@@ -111,7 +111,8 @@ fn call(block: &Block, method: &Method) -> TokenStream {
 fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
     let (subject, result) = (&block.subject, quote!(::core::result::Result));
     let message = quote!(::umbel::methods::Invocation<#subject>);
-    let (is_remote, is_service) = (block.options.is_remote, block.options.service.is_some());
+    let (is_remote, is_durable) = (block.options.is_remote, block.options.durable.is_some());
+    let is_service = block.options.service.is_some() && !is_durable;
     let on_cluster = |name, function| match is_remote {
         true => (name, if_feature("cluster", &function, &absent(name, "WithCluster"))),
         false => (name, absent(name, "WithRemote")),
@@ -186,7 +187,7 @@ fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
             self.0.until_gone().await
         }
     };
-    let no_service = absent("service", "WithService");
+    let no_service = absent("service", if is_durable { "WithoutKey" } else { "WithService" });
     let all = [
         of_target("address", quote!(::core::option::Option<&#address>)),
         of_target("stop", quote!(bool)),

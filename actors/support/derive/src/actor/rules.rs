@@ -1,13 +1,13 @@
 //! The rules that relate the options, the methods and the hooks of a block.
 
-use syn::Type;
+use syn::ext::IdentExt;
 use syn::spanned::Spanned;
+use syn::{Type, parse_quote};
 
 use super::Mistakes;
 use super::advice::as_type;
 use super::block::{Block, Form};
 use super::method::Method;
-use super::options::Options;
 use super::spelling::Host;
 
 impl Block {
@@ -86,10 +86,28 @@ impl Block {
     fn check_durable(&mut self, mistakes: &mut Mistakes) {
         let Some(option) = self.options.durable else { return };
         let mut add = |span, text: &str| mistakes.0.push(syn::Error::new(span, text));
-        if self.options.is_remote || self.options.service.is_some() {
-            add(option, "all nodes can call a durable actor: remove all other options but `name`");
-            let Options { is_remote, entity, service, tools, .. } = &mut self.options;
-            (*is_remote, *entity, *service, *tools) = (false, None, None, None);
+        if self.options.is_remote {
+            add(
+                option,
+                "all nodes can call a durable actor: remove all other options but `name`, `service` and `tools`",
+            );
+            (self.options.is_remote, self.options.entity) = (false, None);
+        }
+        if let (Form::Implementation { .. }, Some(span)) = (&self.form, self.options.service) {
+            add(span, "write this option above the trait");
+        }
+        if self.options.service.is_some() {
+            for method in self.methods.iter_mut().filter(|it| !it.is_local()) {
+                let clash =
+                    method.arguments().find(|it| it.name == "key" || it.ident.unraw() == "key");
+                if let Some(span) = clash.map(|it| it.ident.span()) {
+                    add(
+                        span,
+                        "in a request, `key` is the key of the actor: rename this argument, or mark the method `#[local]`",
+                    );
+                    method.marks.local = Some(parse_quote!(#[local]));
+                }
+            }
         }
         // The `impl` of a trait has `durable` too, and its `name` is the kind.
         self.options.of_interface = None;

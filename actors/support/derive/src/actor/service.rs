@@ -6,26 +6,100 @@ use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{Generics, Ident, Visibility, parse_quote};
 
-use super::advice::need_feature;
+use super::advice::{if_feature, need_feature};
 use super::block::Block;
-use super::method::Method;
+use super::calls::request_definition;
+use super::method::{Argument, Method, Parameter};
 use super::quiet;
 use super::spans::at;
 
 pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
-    let Block { subject, visibility, generics, .. } = block;
+    let (visibility, module, quiet) = (&block.visibility, module(&block.ident), quiet());
+    let names = block.methods.iter().filter(|it| block.serves(it)).map(|method| {
+        let (ident, export) = (block.request_ident(method), from_below(&method.visibility));
+        let variant = method.variant();
+        quote!(#export use super::#ident as #variant;)
+    });
+    let about = format!("The requests of the service `{}`, one for each method.", block.ident);
+    let service = match block.options.durable {
+        Some(_) => if_feature("durable", &keyed(block), &quote!()),
+        None => plain(block),
+    };
+    let requests =
+        block.methods.iter().filter(|it| block.serves(it) && block.options.durable.is_some());
+    let requests = requests.map(|method| request_definition(block, method));
+    let items = quote! {
+        #[doc = #about]
+        #quiet
+        #visibility mod #module { #(#names)* }
+
+        #(#requests)*
+        #service
+    };
+    need_feature(if block.options.tools.is_some() { "agents" } else { "services" }, option, &items)
+}
+
+/// Returns the service of a durable actor, whose requests have a key.
+fn keyed(block: &Block) -> TokenStream {
+    let (subject, quiet, services) = (&block.subject, quiet(), quote!(::umbel::services));
+    let [mut additions, mut methods] = [(); 2].map(|()| TokenStream::new());
+    for method in block.methods.iter().filter(|it| block.serves(it)) {
+        let (ident, arguments) = (block.request_ident(method), block.arguments_ident(method));
+        let fields = method.arguments().map(|Argument { ident, .. }| quote!(#ident: self.#ident));
+        let copies = method.arguments().map(|Argument { ident, of, .. }| {
+            at(of.span(), quote!(#ident: ::umbel::__private::copy(&self.#ident)))
+        });
+        let takes_turn = method.parameters.iter().any(|it| matches!(it, Parameter::Context(_)));
+        let has_effects = method.is_mutable || method.is_async || takes_turn;
+        let here = |tokens| at(method.answer.span(), tokens);
+        additions.extend(here(quote!(let methods = methods.on_keyed::<#ident>();)));
+        methods.extend(here(request(block, method)));
+        methods.extend(here(quote! {
+            #quiet
+            impl #services::__private::KeyedMethod<#subject> for #ident {
+                const HAS_EFFECTS: bool = #has_effects;
+                type Arguments = #arguments;
+
+                fn split(self) -> (::std::string::String, #arguments) {
+                    (self.key, #arguments { #(#fields,)* })
+                }
+            }
+        }));
+        methods.extend(quote! {
+            #quiet
+            impl ::core::clone::Clone for #ident {
+                fn clone(&self) -> Self {
+                    Self { key: ::core::clone::Clone::clone(&self.key), #(#copies,)* }
+                }
+            }
+        });
+    }
+    let list = quote!(#services::Methods<#services::__private::Keyed<Self>>);
+    quote! {
+        #methods
+
+        #quiet
+        impl #services::__private::ServeKeyed for #subject {
+            fn methods(methods: #list) -> #list {
+                #additions
+                methods
+            }
+        }
+    }
+}
+
+/// Returns the service of any other actor, whose requests are the arguments.
+fn plain(block: &Block) -> TokenStream {
+    let Block { subject, generics, .. } = block;
     let ((of, _, such), quiet) = (generics.split_for_impl(), quiet());
-    let (calls, module, services) =
-        (block.named("Calls"), module(&block.ident), quote!(::umbel::services));
-    let [mut names, mut additions, mut sends, mut methods] = [(); 4].map(|()| TokenStream::new());
+    let (calls, services) = (block.named("Calls"), quote!(::umbel::services));
+    let [mut additions, mut sends, mut methods] = [(); 3].map(|()| TokenStream::new());
     for method in &block.methods {
         let (variant, arguments) = (method.variant(), block.arguments(method));
         if !block.serves(method) {
             sends.extend(quote!(#calls::#variant(..) => ::core::option::Option::None,));
             continue;
         }
-        let (ident, export) = (block.arguments_ident(method), from_below(&method.visibility));
-        names.extend(quote!(#export use super::#ident as #variant;));
         // An answer that a service cannot return is reported at its type.
         let here = |tokens| at(method.answer.span(), tokens);
         additions.extend(here(quote!(let methods = methods.on::<#arguments>();)));
@@ -33,14 +107,12 @@ pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
             #calls::#variant(it, responder) => ::core::option::Option::Some(service.send(it, responder)),
         }));
         methods.extend(here(request(block, method)));
+        methods.extend(here(
+            quote!(#quiet impl #of #services::ServedMethod<#subject> for #arguments #such {}),
+        ));
     }
-    let about = format!("The requests of the service `{}`, one for each method.", block.ident);
     let concurrent = block.is_concurrent().then(|| concurrent(block, &additions));
-    let items = quote! {
-        #[doc = #about]
-        #quiet
-        #visibility mod #module { #names }
-
+    quote! {
         #methods
 
         #quiet
@@ -61,8 +133,7 @@ pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
         }
 
         #concurrent
-    };
-    need_feature(if block.options.tools.is_some() { "agents" } else { "services" }, option, &items)
+    }
 }
 
 /// Returns the same visibility for an item in a module below.
@@ -83,23 +154,22 @@ fn from_below(visibility: &Visibility) -> TokenStream {
 /// compiler would refuse to name a private type there.
 fn request(block: &Block, method: &Method) -> TokenStream {
     let name = &method.name;
-    let (quiet, arguments, returns) = (quiet(), block.arguments(method), method.returns());
+    let (quiet, ident, returns) = (quiet(), block.request_ident(method), method.returns());
     let mut generics = block.generics.clone();
     generics.params.push(parse_quote!(__T: ::umbel::services::ServedAnswer));
     let bound = parse_quote!(#returns: ::umbel::methods::Returns<Ok = __T>);
     generics.make_where_clause().predicates.push(bound);
-    let ((of, _, such), is_idempotent) =
-        (generics.split_for_impl(), method.marks.idempotent.is_some());
-    let (subject, (own, _, own_such)) = (&block.subject, block.generics.split_for_impl());
+    let ((of, _, such), (_, with, _)) =
+        (generics.split_for_impl(), block.generics.split_for_impl());
+    // A durable actor recognizes a repeated call by its id.
+    let is_idempotent = method.marks.idempotent.is_some() || block.options.durable.is_some();
     quote! {
         #quiet
-        impl #of ::umbel::services::Method for #arguments #such {
+        impl #of ::umbel::services::Method for #ident #with #such {
             const NAME: &'static str = #name;
             const IDEMPOTENT: bool = #is_idempotent;
             type Answer = __T;
         }
-        #quiet
-        impl #own ::umbel::services::ServedMethod<#subject> for #arguments #own_such {}
     }
 }
 
