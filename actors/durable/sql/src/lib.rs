@@ -25,8 +25,17 @@ mod search;
 mod sqlite;
 mod statement;
 mod store;
+mod subscription;
 
 pub use self::copy::{Copied, CopyError, CopyOptions};
 pub use self::error::OpenStoreError;
 pub use self::projection::{ProjectError, Projected};
 pub use self::store::SqlStore;
+
+/// Items for Umbel's own crates. They can change in any release. The name differs from that in `umbel-durable`,
+/// because `umbel::durable` exports both crates.
+#[doc(hidden)]
+pub mod __private_sql {
+    pub use crate::projection::follower::{Apply, Follower};
+    pub use crate::subscription::Subscription;
+}

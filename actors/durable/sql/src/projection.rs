@@ -1,5 +1,6 @@
 //! Projections: tables of the program that follow the events of a kind.
 
+pub(crate) mod follower;
 mod target;
 
 use std::time::Duration;
@@ -85,6 +86,10 @@ struct Progress {
     follows: bool,
     /// The stored cursor, as it was last read.
     cursor: String,
+    /// The number of pages in a row that have failed.
+    failures: u32,
+    /// The number of calls in a row that the database has not served.
+    outages: u32,
 }
 
 /// A page that waits to be applied.
@@ -215,38 +220,52 @@ impl SqlStore {
         (kind, name): (&str, &str),
         mut apply: impl AsyncFnMut(&mut C, &Page) -> Result<(), Failure>,
     ) -> ProjectError {
-        let (mut failures, mut outages) = (0, 0_u32);
         let mut progress = Progress { follows: true, ..Progress::default() };
         loop {
-            match self.advance(target, (kind, name), &mut apply, &mut progress).await {
-                Ok(has_more) => {
-                    (failures, outages) = (0, 0);
-                    if !has_more {
-                        sleep(POLL).await;
-                    }
+            match self.follow_once(target, (kind, name), &mut apply, &mut progress).await {
+                Ok(Duration::ZERO) => {}
+                Ok(pause) => sleep(pause).await,
+                Err(why) => return why,
+            }
+        }
+    }
+
+    /// Tries the next page. Returns the pause before the next try, or the error that stops the projection.
+    async fn follow_once<C>(
+        &self,
+        target: &impl Target<C>,
+        (kind, name): (&str, &str),
+        apply: &mut impl AsyncFnMut(&mut C, &Page) -> Result<(), Failure>,
+        progress: &mut Progress,
+    ) -> Result<Duration, ProjectError> {
+        let outcome = self.advance(target, (kind, name), apply, progress).await;
+        let Progress { failures, outages, cursor, .. } = progress;
+        match outcome {
+            Ok(has_more) => {
+                (*failures, *outages) = (0, 0);
+                Ok(if has_more { Duration::ZERO } else { POLL })
+            }
+            Err(why) if target.is_closed() => Err(why),
+            Err(ProjectError::Store(why)) if !matches!(why, StoreError::Malformed(_)) => {
+                if *outages == 0 {
+                    tracing::warn!(kind, name, %why, "a projection waits for the database");
                 }
-                Err(why) if target.is_closed() => return why,
-                Err(ProjectError::Store(why)) if !matches!(why, StoreError::Malformed(_)) => {
-                    if outages == 0 {
-                        tracing::warn!(kind, name, %why, "a projection waits for the database");
-                    }
-                    // An outage may also have caused the earlier failures.
-                    (failures, outages) = (0, outages.saturating_add(1));
-                    sleep(PAUSES.ceiling(outages)).await;
+                // An outage may also have caused the earlier failures.
+                (*failures, *outages) = (0, outages.saturating_add(1));
+                Ok(PAUSES.ceiling(*outages))
+            }
+            Err(ProjectError::Failed(why)) if *failures + 1 < ATTEMPTS => {
+                tracing::warn!(kind, name, %why, "a projection has failed, and tries again");
+                *failures += 1;
+                Ok(PAUSES.ceiling(*failures))
+            }
+            Err(why) => {
+                tracing::error!(kind, name, %why, "a projection has stopped");
+                if !matches!(why, ProjectError::Name) {
+                    // Without the mark, operators still see that the projection falls behind.
+                    let _ = self.mark((kind, name), cursor, &why.to_string()).await;
                 }
-                Err(ProjectError::Failed(why)) if failures + 1 < ATTEMPTS => {
-                    tracing::warn!(kind, name, %why, "a projection has failed, and tries again");
-                    failures += 1;
-                    sleep(PAUSES.ceiling(failures)).await;
-                }
-                Err(why) => {
-                    tracing::error!(kind, name, %why, "a projection has stopped");
-                    if !matches!(why, ProjectError::Name) {
-                        // Without the mark, operators still see that the projection falls behind.
-                        let _ = self.mark((kind, name), &progress.cursor, &why.to_string()).await;
-                    }
-                    return why;
-                }
+                Err(why)
             }
         }
     }
@@ -321,9 +340,7 @@ impl SqlStore {
         (kind, name): (&str, &str),
         progress: &mut Progress,
     ) -> Result<Option<Step>, ProjectError> {
-        if !(1..=KEY_BYTES_MAX).contains(&name.len()) || name.contains('\0') {
-            return Err(ProjectError::Name);
-        }
+        check_name(name)?;
         let has_error = self.load((kind, name), progress).await?;
         let stored = progress.cursor.as_str();
         let cursor: Cursor =
@@ -377,6 +394,11 @@ impl SqlStore {
         let arguments = vec![kind.into(), name.into(), cursor.into(), Argument::Text(reason(why))];
         self.call(Sql::Change(MARK, MARK), arguments).await.map(drop)
     }
+}
+
+fn check_name(name: &str) -> Result<(), ProjectError> {
+    let is_valid = (1..=KEY_BYTES_MAX).contains(&name.len()) && !name.contains('\0');
+    if is_valid { Ok(()) } else { Err(ProjectError::Name) }
 }
 
 fn encode(cursor: &Cursor) -> Argument {
