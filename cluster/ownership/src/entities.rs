@@ -40,6 +40,7 @@ mod entity;
 mod idle;
 mod mail;
 mod reference;
+mod revision;
 mod sender;
 mod worker;
 
@@ -76,8 +77,8 @@ pub use self::by_name::AnyEntities;
 pub use self::entity::AsyncEntity;
 pub use self::instance::{EntityError, Parting};
 pub use self::key::shard_of;
+pub(crate) use self::revision::Revision;
 pub(crate) use self::root::{Entities, EntityOptions};
-pub(crate) use self::worker::runner;
 
 /// The names that the root of the crate exports.
 pub(crate) mod root {

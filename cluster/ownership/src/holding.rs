@@ -13,6 +13,7 @@ pub(crate) mod report;
 pub(crate) mod routes;
 pub(crate) mod set;
 pub(crate) mod shared;
+pub(crate) mod withdrawn;
 
 use std::any::{Any, TypeId};
 use std::sync::{Arc, OnceLock};
@@ -124,7 +125,7 @@ pub(crate) enum Lapse {
 }
 
 /// The code that runs the actor of a holding.
-pub(crate) trait Runner: Send + Sync {
+pub(crate) trait Runner: Any + Send + Sync {
     /// Starts the actor, calls [`Holding::serve`], and stops the actor.
     /// Dropping the future kills the actor.
     fn run<'a>(&'a self, holding: &'a Holding, transfer: Transfer) -> BoxFuture<'a, Outcome>;
@@ -279,7 +280,7 @@ impl Holding {
         tracing::error!(target: "umbel", %name, why, "an owned actor has not finished its work in a move");
         let overdue = &mut self.shared.state.lock().overdue;
         if overdue.len() < OVERDUE_MAX {
-            overdue.push(format!("{name} ({why})"));
+            overdue.push((name.clone(), format!("{name} ({why})")));
         }
     }
 }

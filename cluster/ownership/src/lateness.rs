@@ -38,11 +38,15 @@ pub(crate) fn keeps_session(shared: &Shared, session: SessionId) -> bool {
         .filter(|(id, it)| **id != session && !it.is_clerk() && !stalled.contains_key(id))
         .map(|(id, _)| *id)
         .collect();
-    let held =
-        table.rows().values().filter(|row| row.grant.is_some_and(|it| it.session == session));
+    let held = table
+        .rows()
+        .iter()
+        .filter(|(key, _)| !key.is_withdrawal())
+        .map(|(_, row)| row)
+        .filter(|row| row.grant.is_some_and(|it| it.session == session));
     let movable = held.clone().filter(|row| {
         let is_claim = matches!(row.purpose, Purpose::Claimed { .. });
-        takers.iter().any(|id| is_claim || table.sessions()[id].accepts(row))
+        takers.iter().any(|id| is_claim || table.takes(*id, row))
     });
     // The leader moves these without an end of the session.
     let revocable =

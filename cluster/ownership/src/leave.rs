@@ -13,6 +13,7 @@ use crate::holding::routes::Stage;
 use crate::holding::shared::{Shared, State};
 use crate::leader::shared_log::has_successor;
 use crate::log::quorum::election_timeout;
+use crate::offers;
 use crate::table::packet::{Request, Status};
 
 /// Minimum time for which a leaving node waits for the end of an election.
@@ -20,9 +21,6 @@ const ELECTION: Duration = Duration::from_secs(2);
 
 /// Time for which a leaving node waits for the start of the actors that have moved.
 const OPENING: Duration = Duration::from_millis(500);
-
-/// Interval at which a leaving node looks whether its tasks have ended and its messages are sent.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Hands over within half of the deadline of a leave, or within 85 % if jobs need that.
 pub(crate) async fn hand_over(shared: &Shared, deadline: Duration) {
@@ -127,7 +125,7 @@ async fn give_up_everything(shared: &Shared) {
 
 /// Waits for a condition that can change without a notification.
 async fn poll(shared: &Shared, holds: impl Fn(&State) -> bool) {
-    while timeout(POLL_INTERVAL, shared.until(|it| holds(it).then_some(()))).await.is_err() {}
+    offers::poll(shared, |it| holds(it).then_some(())).await;
 }
 
 /// Returns whether rows will still move from or to a session.
@@ -156,13 +154,14 @@ fn is_opening(table: &Grants) -> bool {
 fn has_taker(shared: &Shared) -> bool {
     let present = shared.links.present();
     let state = shared.state.lock();
-    let staying =
-        state.table.sessions().values().filter(|it| {
-            present.get(&it.enrolment.node.name).is_some_and(|status| !status.leaves())
-        });
+    let staying = state.table.sessions().iter().filter(|(_, it)| {
+        present.get(&it.enrolment.node.name).is_some_and(|status| !status.leaves())
+    });
     (state.table.rows().values())
         .filter(|row| row.grant.is_some_and(|it| Some(it.session) == state.session()))
-        .any(|row| row.outlives_its_node() && staying.clone().any(|it| it.accepts(row)))
+        .any(|row| {
+            row.outlives_its_node() && staying.clone().any(|(id, _)| state.table.takes(*id, row))
+        })
 }
 
 /// Returns when there has been no leader for longer than an election takes, and waiting for one would save nothing.

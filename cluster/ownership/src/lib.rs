@@ -41,6 +41,7 @@
 mod balancing;
 mod builder;
 mod clean_up;
+mod declaration;
 pub mod entities;
 mod error;
 mod format;
@@ -51,6 +52,7 @@ mod leader;
 mod leave;
 mod log;
 mod long_moves;
+mod offers;
 mod on_application;
 mod ownership;
 mod placed;
@@ -82,6 +84,7 @@ pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, Vot
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::declaration::{Declaration, find_singleton, withdraw_entities};
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;
     pub use crate::holding::database::{DATABASE, Marks};

@@ -15,7 +15,7 @@ use umbel_grants::{
 };
 
 use crate::clean_up::on_drop;
-use crate::entities::{self, AnyEntities, AsyncEntity, Entities, EntityOptions};
+use crate::entities::{AnyEntities, AsyncEntity, Entities, EntityOptions, Revision};
 use crate::error::{NotOffered, OwnershipError};
 use crate::format::{self, FormatError};
 use crate::holding::database::{self, Marks};
@@ -25,8 +25,8 @@ use crate::holding::{Holder, Runner};
 use crate::log::quorum::format::encode;
 use crate::on_application::OnApplication;
 use crate::placed::{ActorRunner, Kind, Ownable, Placed, arguments, trial};
-use crate::signature;
 use crate::table::packet::{Answer, Request};
+use crate::{offers, signature};
 
 /// A node's access to the actors that its cluster owns. See the [crate](crate) for an example.
 ///
@@ -168,12 +168,13 @@ impl Ownership {
     ) -> Result<Entities<E>, OwnershipError> {
         let (name, shards) = (checked(name)?, options.check()?);
         let signature = signature::of::<E::Key, E::Message>();
-        let index = self.add_entities(&name, shards, entities::runner(options), signature).await?;
+        let runner = Revision::new(options).runner();
+        let index = self.add_entities(&name, shards, runner, signature).await?;
         Ok(Entities::new(&self.shared, name, shards, index))
     }
 
     /// Offers entities, and returns an index at which they existed.
-    async fn add_entities(
+    pub(crate) async fn add_entities(
         &self,
         name: &Name,
         shards: u16,
@@ -351,7 +352,7 @@ impl Ownership {
     }
 
     /// Offers a kind in this and all later sessions. Returns an index at which its rows existed.
-    async fn add(
+    pub(crate) async fn add(
         &self,
         kind: grants::Kind,
         runner: Arc<dyn Runner>,
@@ -374,6 +375,7 @@ impl Ownership {
                 match shared.offer(session, &kind, &signature).await {
                     Ok(index) => {
                         shared.catch_up(index).await;
+                        offers::resume(shared, session, &kind).await;
                         return Ok(index);
                     }
                     Err(NotOffered::Refused(Refusal::Outdated)) => lapsed = Some(session),
@@ -414,7 +416,10 @@ impl Ownership {
     }
 
     /// Reads the table when it has all commands that were committed before this call.
-    async fn read<R>(&self, read: impl FnOnce(&Grants) -> R) -> Result<R, OwnershipError> {
+    pub(crate) async fn read<R>(
+        &self,
+        read: impl FnOnce(&Grants) -> R,
+    ) -> Result<R, OwnershipError> {
         let current = async {
             let _permit = self.shared.links.calls.acquire().await;
             self.shared.refresh().await.map_err(|_| OwnershipError::NoQuorum)?;
@@ -461,7 +466,7 @@ pub(crate) fn has_dev_name(node: &Node) -> bool {
     node.cluster().as_str() == "dev"
 }
 
-fn checked(name: &str) -> Result<Name, OwnershipError> {
+pub(crate) fn checked(name: &str) -> Result<Name, OwnershipError> {
     if name.is_empty() {
         return Err(OwnershipError::invalid("name", "it is empty"));
     }

@@ -12,13 +12,13 @@ use umbel_grants::{Changed, Command, CommandV2, Enrolment, Kind, SessionId, Tenu
 use umbel_protocol::NodeId;
 
 use crate::clean_up::on_drop;
-use crate::format;
 use crate::holding::loan::renewals;
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
 use crate::lateness::keeps_session;
 use crate::probe::Safeguard;
 use crate::table::packet::{Answer, Request};
+use crate::{format, offers};
 
 /// Time for which a node waits for the end of its killed actors. After it, their session is left to expire.
 const DROP_WITHIN: Duration = Duration::from_secs(1);
@@ -104,6 +104,7 @@ async fn serve(shared: &Shared, session: SessionId) {
         biased;
         () = shared.until(|state| state.session().is_none().then_some(())) => {}
         () = offer => {}
+        () = offers::reconcile(shared, session) => {}
     }
 }
 

@@ -97,7 +97,7 @@ impl Grants {
     /// Returns whether any node can become the holder of a row.
     #[must_use]
     pub fn is_offered(&self, row: &Row) -> bool {
-        self.sessions.values().any(|session| session.accepts(row))
+        self.sessions.keys().any(|session| self.takes(*session, row))
     }
 
     /// Returns the planned moves in progress. A move lasts until the next holder has opened the row.
@@ -285,7 +285,7 @@ impl Grants {
         }
         require(self.rows.len() < ROWS_MAX, Refusal::Full)?;
         self.rows.insert(key.clone(), row);
-        Ok(Changed::Row(key))
+        Ok(key.affected())
     }
 
     fn create_shards(&mut self, name: &Name, shards: u16, row: &Row) -> Result<(), Refusal> {
@@ -319,12 +319,15 @@ impl Grants {
         if !stays(row) {
             self.rows.remove(&key);
         }
-        Ok(Changed::Row(key))
+        Ok(key.affected())
     }
 
     fn accepts(&self, session: SessionId, key: &Key) -> bool {
         let both = self.sessions.get(&session).zip(self.rows.get(key));
-        both.is_some_and(|(session, row)| session.accepts(row))
+        // In format 1, nodes of earlier releases apply the same commands, and know no withdrawal.
+        both.is_some_and(|(it, row)| {
+            if self.facts.is_some() { self.takes(session, row) } else { it.accepts(row) }
+        })
     }
 
     fn session(&mut self, id: SessionId) -> Result<&mut Session, Refusal> {

@@ -35,6 +35,7 @@ mod signature;
 mod tenure;
 #[cfg(test)]
 mod tests;
+mod withdrawal;
 
 pub use command::{Changed, Command, CommandV2, Refusal};
 pub use compat::{BALANCING_PAUSED, RESERVED};

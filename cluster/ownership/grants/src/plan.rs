@@ -117,7 +117,10 @@ impl Plan {
             let is_new = matches!(pool.kind, Kind::Entities(..)) && pool.created() > table.reign();
             events.extend(is_new.then_some(Event::Declared(pool.created())));
             pool.failures().for_each(|node| self.quarantine.add(now, pool.kind, node));
-            let offering = table.sessions().iter().filter(|(_, it)| it.kinds.contains(pool.kind));
+            let offering = table
+                .sessions()
+                .iter()
+                .filter(|(id, it)| it.kinds.contains(pool.kind) && !pool.withdrawn.contains(id));
             let is_healthy =
                 offering.clone().all(|(id, it)| responsive.contains(id) && !it.is_leaving);
             let sessions: Vec<_> = offering.map(|(id, _)| *id).filter(|_| is_healthy).collect();

@@ -29,7 +29,7 @@ impl Grants {
             let grant = row.grant.filter(|it| suspects.contains(&it.session))?;
             let kind = entities(row).filter(|it| self.declares_revocable(grant.session, it))?;
             let mut offering = self.sessions.iter().filter(|(_, it)| it.kinds.contains(kind));
-            offering.clone().find(|(id, it)| responsive.contains(id) && it.accepts(row))?;
+            offering.clone().find(|(id, _)| responsive.contains(id) && self.takes(**id, row))?;
             // The previous holder may finish its turns under a loan of this lease.
             let may_end = grant.follows.is_none()
                 || offering.all(|(id, _)| self.declares_revocable(*id, kind));

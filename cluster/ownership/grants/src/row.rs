@@ -1,6 +1,7 @@
 //! One name or shard in the table.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -135,6 +136,16 @@ impl Row {
         Self { created, purpose, policy, grant, is_stopping, failed_on, failures }
     }
 
+    /// Returns the kind of the actor, unless it is a claimed one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn kind(&self) -> Option<&Kind> {
+        match &self.purpose {
+            Purpose::Placed { kind, .. } => Some(kind),
+            Purpose::Claimed { .. } => None,
+        }
+    }
+
     /// Returns whether the actor starts on another node when its own one leaves or dies.
     #[must_use]
     pub fn outlives_its_node(&self) -> bool {
@@ -162,6 +173,27 @@ impl Kind {
     pub fn name(&self) -> &Name {
         let (Self::Actor(name) | Self::Singleton(name) | Self::Entities(name, _)) = self;
         name
+    }
+
+    /// Returns the keys that the rows of a singleton or of entities can have.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keys(&self) -> RangeInclusive<Key> {
+        let has_shards = matches!(self, Self::Entities(..));
+        let key = |shard| Key { name: self.name().clone(), shard: has_shards.then_some(shard) };
+        key(0)..=key(u16::MAX)
+    }
+
+    /// Returns the sort and the FNV-1a hash of the name, which would not fit into another name.
+    pub(crate) fn digest(&self) -> String {
+        let sort = match self {
+            Self::Actor(_) => 'a',
+            Self::Singleton(_) => 's',
+            Self::Entities(..) => 'e',
+        };
+        let add = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+        let hash = self.name().as_str().bytes().fold(0xcbf2_9ce4_8422_2325, add);
+        format!("{sort}{hash:016x}")
     }
 }
 

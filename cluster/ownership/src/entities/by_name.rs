@@ -110,7 +110,7 @@ impl ByName {
         let state = shared.state.lock();
         let shards = state.table.shards(name);
         let since = state.table.index();
-        let runner = state.runners.offered.get(&Kind::Entities(name.clone(), shards)).cloned();
+        let runner = state.runners.get(&Kind::Entities(name.clone(), shards));
         let id = (name.clone(), TypeId::of::<M>(), runner.is_some());
         let known = state.families.get(&id).cloned();
         drop(state);

@@ -211,7 +211,7 @@ impl Departure {
 
     /// Sends each late entity when its turn has ended, as long as the loan lasts.
     async fn follow(self: Arc<Self>, late: Vec<Late>, loan: Loan) {
-        let deadline = self.host.settings.finish_by(&self.host.router.shared);
+        let deadline = self.host.settings().finish_by(&self.host.router.shared);
         let (loan, opened) = (&loan, &loan.worker().map(drop).shared());
         let transfers = &Semaphore::new(TRANSFERS_MAX);
         let (this, within) = (&*self, deadline.saturating_duration_since(Instant::now()));

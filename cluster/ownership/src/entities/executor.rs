@@ -37,6 +37,8 @@ pub(super) struct Executor {
     pub(super) stopwatch: Stopwatch,
     /// The rest of the work for that message. The worker does it in steps, before it takes the next message.
     pub(super) agenda: VecDeque<Step>,
+    /// True once the options have changed, so that a busy entity may have earlier ones.
+    pub(super) is_revised: bool,
 }
 
 /// A reason for a worker to act. There is at most one for each busy entity, and one alarm.
@@ -75,6 +77,7 @@ impl Executor {
             hook_turn: turn::vacant(),
             slice: TimeSlice::default(),
             agenda: VecDeque::new(),
+            is_revised: false,
         }
     }
 
@@ -95,9 +98,12 @@ impl Executor {
     /// Begins the turn for a message from a queue. Also returns whether the entity must give way after it.
     pub(super) fn handle(
         &mut self,
-        entity: Box<dyn Instance>,
+        mut entity: Box<dyn Instance>,
         message: Next<'_>,
     ) -> (Polled, bool) {
+        if self.is_revised {
+            self.idle.update(&mut *entity);
+        }
         let identity = self.host.identity(entity.key());
         let method = entity.handle(message, &mut self.message_turn);
         let subject = Subject { entity: identity, method };
@@ -107,7 +113,10 @@ impl Executor {
     }
 
     /// Begins the turn for a hook.
-    pub(super) fn call(&mut self, entity: Box<dyn Instance>, hook: Hook) -> Polled {
+    pub(super) fn call(&mut self, mut entity: Box<dyn Instance>, hook: Hook) -> Polled {
+        if self.is_revised {
+            self.idle.update(&mut *entity);
+        }
         let identity = self.host.identity(entity.key());
         self.hook_turn.set(turn::hook(entity, hook));
         let subject = Subject { entity: identity, method: Method::of_hook(hook) };

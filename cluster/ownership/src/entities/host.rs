@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use umbel_actors::__private::inspect::Label;
@@ -28,7 +28,11 @@ const PARTINGS_MAX: usize = 64;
 /// The surroundings of the entities of one worker. Their turns and queues keep it alive.
 pub(super) struct Host {
     pub(super) router: Router,
-    pub(super) settings: Settings,
+    settings: RwLock<Settings>,
+    /// A copy of that setting, which each queued message needs.
+    queue_capacity: AtomicUsize,
+    /// The greatest capacity so far. A queue that was filled under it must not overflow.
+    greatest_capacity: AtomicUsize,
     pub(super) codec: Codec,
     pub(super) ledger: Arc<Ledger>,
     pub(super) lease: Arc<Lease>,
@@ -60,7 +64,9 @@ impl Host {
         router.gates.set_capacity(settings.queue_capacity);
         Arc::new(Self {
             router: router.clone(),
-            settings,
+            queue_capacity: settings.queue_capacity.into(),
+            greatest_capacity: settings.queue_capacity.into(),
+            settings: RwLock::new(settings),
             codec,
             ledger,
             lease,
@@ -71,6 +77,28 @@ impl Host {
             backlog: AtomicUsize::new(0),
             partings: Semaphore::new(PARTINGS_MAX),
         })
+    }
+
+    pub(super) fn settings(&self) -> RwLockReadGuard<'_, Settings> {
+        self.settings.read()
+    }
+
+    /// Replaces the settings, and returns the previous ones.
+    pub(super) fn replace_settings(&self, settings: Settings) -> Settings {
+        self.router.gates.set_capacity(settings.queue_capacity);
+        self.queue_capacity.store(settings.queue_capacity, Ordering::Relaxed);
+        self.greatest_capacity.fetch_max(settings.queue_capacity, Ordering::Relaxed);
+        std::mem::replace(&mut self.settings.write(), settings)
+    }
+
+    #[inline]
+    pub(super) fn queue_capacity(&self) -> usize {
+        self.queue_capacity.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(super) fn greatest_capacity(&self) -> usize {
+        self.greatest_capacity.load(Ordering::Relaxed)
     }
 
     #[inline]

@@ -20,7 +20,7 @@ use super::turn::{self, Polled, Subject};
 pub(super) struct IdleTable<E: AsyncEntity> {
     shards: Vec<Map<E::Key, Entry<E>>>,
     total: usize,
-    activator: Activator<E>,
+    pub(super) activator: Activator<E>,
 }
 
 /// An entry is empty while its entity is in a turn that has not waited yet.
@@ -105,7 +105,7 @@ fn enqueue<E: AsyncEntity>(
 impl<E: AsyncEntity> IdleTable<E> {
     pub(super) fn new(environment: Environment<E>, seed: &Seed) -> Self {
         let mut shards = Vec::new();
-        for _ in 0..environment.host.settings.shards {
+        for _ in 0..environment.host.router.shards {
             shards.push(Map::with_hasher(seed.clone()));
         }
         Self { shards, total: 0, activator: Activator::new(environment) }
@@ -125,7 +125,8 @@ impl<E: AsyncEntity> IdleEntities for IdleTable<E> {
         self.shards[usize::from(shard)].contains_key(key.typed::<E::Key>())
     }
 
-    fn insert(&mut self, shard: u16, entity: Box<dyn Instance>, used: NonZeroU64) {
+    fn insert(&mut self, shard: u16, mut entity: Box<dyn Instance>, used: NonZeroU64) {
+        self.update(&mut *entity);
         let key = entity.key().typed::<E::Key>().clone();
         let entry = Cell::new(Some(Idle { state: self.activator.deactivate(entity), used }));
         self.total += usize::from(self.shards[usize::from(shard)].insert(key, entry).is_none());
@@ -141,6 +142,15 @@ impl<E: AsyncEntity> IdleEntities for IdleTable<E> {
         }
         self.total -= chosen.len();
         chosen
+    }
+
+    fn prepare(&mut self, shard: u16) {
+        let entries = self.shards[usize::from(shard)].values_mut();
+        self.activator.prepare(entries.filter_map(|it| Some(&mut it.get_mut().as_mut()?.state)));
+    }
+
+    fn update(&self, entity: &mut dyn Instance) {
+        self.activator.update(entity);
     }
 
     fn shrink(&mut self, shard: u16) {

@@ -52,6 +52,12 @@ pub(super) trait IdleEntities: Any + Send {
     /// Removes the entities that `is_chosen` selects.
     fn extract(&mut self, shard: u16, epoch: u64, is_chosen: Choose<'_>) -> Vec<Box<dyn Instance>>;
 
+    /// Prepares the entities of a shard again, after a change of the options.
+    fn prepare(&mut self, shard: u16);
+
+    /// Gives the current options to a busy entity that is between two turns.
+    fn update(&self, entity: &mut dyn Instance);
+
     /// Frees the memory of removed entities.
     fn shrink(&mut self, shard: u16);
 

@@ -66,7 +66,7 @@ impl Drop for Losses {
             let ended = || ("this node has ended, or has lost its lease".to_owned(), None);
             let (why, key) = first.unwrap_or_else(ended);
             self.host.totals().lost += count as u64;
-            let what = match self.host.settings.at_lapse {
+            let what = match self.host.settings().at_lapse {
                 Lapse::Freeze => "entities lose their states in a move",
                 // Agents and durable shards have no states to move.
                 Lapse::End => "a move has not finished, so its actors go on from their store",

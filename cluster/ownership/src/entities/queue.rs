@@ -69,13 +69,13 @@ impl Queue {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.len() >= self.host.settings.queue_capacity
+        self.len() >= self.host.queue_capacity()
     }
 
     /// Returns whether a further message would be refused.
     #[inline]
     pub(super) fn is_at_limit(&self) -> bool {
-        let len_max = self.host.settings.queue_capacity.saturating_add(OVERFLOW_MAX);
+        let len_max = self.host.greatest_capacity().saturating_add(OVERFLOW_MAX);
         self.len() >= len_max || self.host.backlog() >= BACKLOG_MAX
     }
 
@@ -232,12 +232,12 @@ fn next(boxed: Option<BoxedMessage>, unboxed: &mut Option<Box<dyn Unboxed>>) -> 
 /// Returns the answer to a probe for an entity that has room.
 pub(super) fn room(host: &Host) -> Room {
     let pause_millis = host.backlog().saturating_sub(CROWDED) as u64 * 1000 / CROWDED as u64;
-    Room { capacity: host.settings.queue_capacity as u64, pause_millis }
+    Room { capacity: host.queue_capacity() as u64, pause_millis }
 }
 
 /// Returns whether a worker may queue messages that it could handle. If not, senders wait for its mailbox.
 pub(super) fn can_read_ahead(host: &Host) -> bool {
-    host.backlog() < host.settings.queue_capacity.saturating_add(READ_AHEAD).min(CROWDED / 2)
+    host.backlog() < host.queue_capacity().saturating_add(READ_AHEAD).min(CROWDED / 2)
 }
 
 /// Returns whether a worker has so many busy entities and messages that it starts no further entity.

@@ -8,7 +8,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::{Mutex, oneshot};
+use parking_lot::RwLock;
+use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use umbel_actors::__private::after;
 use umbel_actors::__private::owned::Lease;
@@ -50,8 +51,7 @@ const WORKER_ENDED: &str = "its worker has ended";
 
 /// The runner of the shards of one type of entities.
 pub(super) struct ShardRunner {
-    entity_type: Arc<dyn EntityType>,
-    settings: Settings,
+    entity_type: RwLock<Arc<dyn EntityType>>,
     codec: Codec,
     ledger: Arc<Ledger>,
     /// The workers by their numbers. Each ends with its last shard.
@@ -63,6 +63,14 @@ pub(super) struct ShardRunner {
 /// The parts of a runner that need the type of its entities.
 pub(super) trait EntityType: Send + Sync {
     fn id(&self) -> TypeId;
+
+    fn settings(&self) -> &Settings;
+
+    /// Returns the channel that has receivers while a worker or a turn has these options.
+    fn users(&self) -> &watch::Sender<()>;
+
+    /// Gives these options to a running worker of the same type.
+    fn revise(&self, worker: &mut Scheduler);
 
     fn family(&self, shared: &Arc<Shared>, name: &Name, since: u64) -> AnyFamily;
 
@@ -98,14 +106,9 @@ struct OpenShard<'a> {
 }
 
 impl ShardRunner {
-    pub(super) fn create(
-        settings: Settings,
-        codec: Codec,
-        entity_type: Arc<dyn EntityType>,
-    ) -> Arc<dyn Runner> {
+    pub(super) fn create(codec: Codec, entity_type: Arc<dyn EntityType>) -> Arc<dyn Runner> {
         Arc::new(Self {
-            entity_type,
-            settings,
+            entity_type: RwLock::new(entity_type),
             codec,
             ledger: Arc::default(),
             workers: Mutex::default(),
@@ -113,14 +116,43 @@ impl ShardRunner {
         })
     }
 
+    pub(super) fn settings(&self) -> Settings {
+        self.entity_type.read().settings().clone()
+    }
+
+    /// Sets the options of later workers. Returns whether they have changed.
+    pub(super) fn replace(&self, new: &Arc<dyn EntityType>) -> bool {
+        let old = std::mem::replace(&mut *self.entity_type.write(), new.clone());
+        !Arc::ptr_eq(&old, new)
+    }
+
+    /// Sends the current options to the running workers. The lock keeps several such calls in order.
+    pub(super) async fn update_workers(&self) {
+        let workers = self.workers.lock().await;
+        let running: Vec<_> = workers.values().filter_map(|it| it.1.upgrade()).collect();
+        for worker in running {
+            let options = self.entity_type();
+            let user = options.users().subscribe();
+            let revise = move |worker: &mut Scheduler| {
+                options.revise(worker);
+                drop(user);
+            };
+            worker.send(Box::new(revise)).await;
+        }
+    }
+
+    fn entity_type(&self) -> Arc<dyn EntityType> {
+        self.entity_type.read().clone()
+    }
+
     async fn hold(&self, holding: &Holding, transfer: Transfer) -> Outcome {
         let number = holding.key.shard.unwrap_or_default();
-        let worker = self.worker(holding, number % self.settings.workers).await?;
+        let Settings { workers, at_lapse, .. } = self.settings();
+        let worker = self.worker(holding, number % workers).await?;
         let seed = Seed::new(holding.shared.node.system().random());
-        let unsaved = self.settings.store.as_ref().map(|_| Unsaved::new(seed.clone()));
+        let unsaved = self.settings().store.as_ref().map(|_| Unsaved::new(seed.clone()));
         let remembered = unsaved.clone().map(|unsaved| Remembered::new(unsaved, seed.clone()));
-        let shard =
-            Shard::new(number, holding.epoch, self.settings.at_lapse, seed.clone(), remembered);
+        let shard = Shard::new(number, holding.epoch, at_lapse, seed.clone(), remembered);
         let actor = worker.actor();
         let open = OpenShard { runner: self, holding, worker, number, unsaved };
         let opened = open.call(move |worker| {
@@ -177,13 +209,14 @@ impl ShardRunner {
         {
             return Ok(worker);
         }
+        let entity_type = self.entity_type();
         let parts = Parts {
-            settings: self.settings.clone(),
+            settings: entity_type.settings().clone(),
             codec: self.codec,
             ledger: self.ledger.clone(),
             lease: holding.lease.clone(),
         };
-        let worker = self.entity_type.clone().start_worker(holding, parts).await?;
+        let worker = entity_type.start_worker(holding, parts).await?;
         workers.insert(number, KnownWorker(holding.lease.clone(), Arc::downgrade(&worker)));
         Ok(worker)
     }
@@ -232,7 +265,7 @@ impl OpenShard<'_> {
         let lender = next.as_ref().filter(|next| next.is_current);
         let deadline = match why {
             Parting::Moving => deadline,
-            _ => self.runner.settings.finish_by(&holding.shared),
+            _ => self.runner.settings().finish_by(&holding.shared),
         };
         // A node of an earlier release takes a state by order only ahead of its shard.
         let must_drain = match lender {
@@ -270,12 +303,14 @@ impl OpenShard<'_> {
 
     /// Starts the remembered entities, and saves the changes.
     async fn remember(&self, seed: Seed) -> Result<Infallible, String> {
-        let (Some(store), Some(unsaved)) = (&self.runner.settings.store, &self.unsaved) else {
+        let (Some(store), Some(unsaved)) = (self.runner.settings().store, &self.unsaved) else {
             return pending().await;
         };
         let mut dormant = HashSet::with_hasher(seed);
         dormant.extend(store.load(self.number).await);
-        let shards = self.runner.settings.shards.into();
+        // New options may bring another store.
+        drop(store);
+        let shards = self.runner.settings().shards.into();
         let shard_of = |key: &SharedKey| key.stable_hash().map(|hash| shard_by(hash, shards));
         let foreign = dormant.extract_if(|key| shard_of(key) != Ok(self.number)).count();
         if foreign > 0 {
@@ -308,10 +343,10 @@ impl OpenShard<'_> {
 
     /// Saves the changes of remembered entities, and returns the stopped keys.
     async fn save(&self) -> Vec<SharedKey> {
-        let (Some(store), Some(unsaved)) = (&self.runner.settings.store, &self.unsaved) else {
+        let (Some(store), Some(unsaved)) = (self.runner.settings().store, &self.unsaved) else {
             return Vec::new();
         };
-        unsaved.save(&**store, self.number, self.holding.epoch).await
+        unsaved.save(&*store, self.number, self.holding.epoch).await
     }
 }
 
@@ -337,15 +372,15 @@ impl Runner for ShardRunner {
     }
 
     fn at_lapse(&self) -> Lapse {
-        self.settings.at_lapse
+        self.settings().at_lapse
     }
 
     fn messages(&self) -> TypeId {
-        self.entity_type.id()
+        self.entity_type().id()
     }
 
     fn family(&self, shared: &Arc<Shared>, name: &Name, since: u64) -> Option<AnyFamily> {
-        Some(self.entity_type.family(shared, name, since))
+        Some(self.entity_type().family(shared, name, since))
     }
 
     fn census(&self) -> Option<Census> {

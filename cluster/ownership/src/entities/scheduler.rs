@@ -28,6 +28,7 @@ use super::losses::Losses;
 use super::map::Seed;
 use super::message::BoxedMessage;
 use super::queue::Queue;
+use super::settings::Settings;
 use super::shard::{Migrating, Shard};
 use super::snapshot::Snapshot;
 use super::timers::{Fired, Firing};
@@ -73,11 +74,12 @@ impl Scheduler {
         seed: Seed,
     ) -> Self {
         let (sender, events) = mpsc::unbounded_channel();
+        let settings = host.settings().clone();
         Self {
             sampler: Sampler::new(host.ledger.clone(), seed.clone()),
-            shards: (0..host.settings.shards).map(|_| None).collect(),
+            shards: (0..settings.shards).map(|_| None).collect(),
             tick,
-            idle_max: host.settings.entities_max / usize::from(host.settings.workers),
+            idle_max: settings.entities_max / usize::from(settings.workers),
             executor: Executor::new(host, idle, seed, sender),
             sweeps: VecDeque::new(),
             next_sweep: Instant::now(),
@@ -100,6 +102,25 @@ impl Scheduler {
 
     pub(super) fn host(&self) -> &Arc<Host> {
         &self.executor.host
+    }
+
+    /// Takes new settings, and returns the table that needs the rest of the options.
+    /// The idle entities are prepared again before the next message.
+    pub(super) fn revise(&mut self, settings: &Settings) -> &mut dyn IdleEntities {
+        if self.host().replace_settings(settings.clone()).idle_max != settings.idle_max {
+            self.sweeps.clear();
+            self.next_sweep = Instant::now();
+        }
+        self.idle_max = settings.entities_max / usize::from(settings.workers);
+        self.executor.is_revised = true;
+        for shard in self.shards.iter().flatten() {
+            self.executor.repeat(shard.number, |shard, executor| {
+                executor.slice.begin_turn();
+                executor.idle.prepare(shard.number);
+                None
+            });
+        }
+        &mut *self.executor.idle
     }
 
     pub(super) fn open(&mut self, shard: Shard) {
@@ -262,7 +283,7 @@ impl Scheduler {
     fn evict(&mut self) {
         let Self { executor, shards, idle_max, .. } = self;
         while executor.idle.total() > *idle_max
-            && executor.host.settings.store.is_none()
+            && executor.host.settings().store.is_none()
             && let Some(largest) =
                 shards.iter_mut().flatten().max_by_key(|it| executor.idle.count(it.number))
         {
@@ -304,7 +325,8 @@ impl Scheduler {
         self.executor.agenda.push_front(Step::Fire(BATCH_MAX, now));
         if now >= self.next_sweep {
             self.sweep();
-            self.next_sweep = after(self.host().settings.idle_max / SWEEPS);
+            let idle_max = self.host().settings().idle_max;
+            self.next_sweep = after(idle_max / SWEEPS);
         }
         if now >= self.next_chores {
             self.next_chores = after(CHORES_INTERVAL);
@@ -316,7 +338,7 @@ impl Scheduler {
 
     /// Ends the entities that were idle for too long.
     fn sweep(&mut self) {
-        if self.host().settings.store.is_some() {
+        if self.host().settings().store.is_some() {
             return;
         }
         self.sweeps.push_back(self.executor.clock);
@@ -331,7 +353,7 @@ impl Scheduler {
     }
 
     fn restart_remembered(&mut self, now: Instant) {
-        for number in 0..self.host().settings.shards {
+        for number in 0..self.host().router.shards {
             self.with(number, |shard, executor| {
                 let due = shard.remembered.as_mut().map(|it| it.due(now)).unwrap_or_default();
                 due.into_iter().for_each(|key| shard.revive(executor, key));
@@ -360,7 +382,7 @@ impl Drop for Scheduler {
     fn drop(&mut self) {
         let host = self.host();
         // Remembered entities start again by themselves.
-        if !host.lease.is_valid() && host.settings.store.is_none() {
+        if !host.lease.is_valid() && host.settings().store.is_none() {
             let busy: usize = self.shards.iter().flatten().map(|it| it.queues().len()).sum();
             host.totals().dropped += (self.executor.idle.total() + busy) as u64;
         }

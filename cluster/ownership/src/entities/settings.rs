@@ -36,6 +36,21 @@ impl Settings {
         if self.is_finish_within_set { deadline } else { shared.extend(deadline) }
     }
 
+    /// Checks that running entities can go on with `new` settings, which have the same shards.
+    pub(super) fn check_change(&self, new: &Self) -> Result<(), OwnershipError> {
+        let what = if self.workers != new.workers {
+            "`workers`"
+        } else if self.store.is_some() != new.store.is_some() {
+            "`remember`"
+        } else if self.at_lapse != new.at_lapse {
+            "`end_with_lease`"
+        } else {
+            return Ok(());
+        };
+        let rule = "it cannot change while the entities run; unload their module first";
+        Err(OwnershipError::invalid(what, rule))
+    }
+
     /// Checks the settings, and returns the number of shards.
     pub(super) fn check(&self) -> Result<u16, OwnershipError> {
         let (what, rule) = if !self.shards.is_power_of_two() || self.shards > SHARDS_MAX {

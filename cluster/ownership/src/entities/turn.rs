@@ -177,7 +177,7 @@ fn time_limit(
     permit: &Arc<Lease>,
     method: Method,
 ) -> BoxFuture<'static, Outcome> {
-    let Some(within) = host.settings.turn_within else { return Box::pin(pending()) };
+    let Some(within) = host.settings().turn_within else { return Box::pin(pending()) };
     let host = host.clone();
     let permit = permit.clone();
     Box::pin(async move {

@@ -3,12 +3,14 @@
 //! A link delivers consecutive messages for one actor together. With an actor for each shard, nearly
 //! every message would be delivered alone, and would wake a task.
 
-use std::any::TypeId;
+use std::any::{Any, TypeId};
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::watch;
 use umbel_actors::__private::after;
 use umbel_actors::__private::owned::Grant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
@@ -25,28 +27,39 @@ use super::key::Key;
 use super::mail::{Mail, Notice};
 use super::map::Seed;
 use super::method::Method;
-use super::runner::{EntityType, LocalWorker, ShardRunner};
+use super::runner::{EntityType, LocalWorker};
 use super::scheduler::{Call, Scheduler, Tick};
 use super::sender::Sender;
-use super::snapshot::Codec;
+use super::settings::Settings;
 use crate::holding::shared::Shared;
-use crate::holding::{AnyFamily, Holding, Runner};
+use crate::holding::{AnyFamily, Holding};
 use crate::supervised::{STOP_TIME_MIN, Supervised};
 
 /// The actor that runs the entities of several shards. It never waits. Its path is a label of metrics.
 struct Worker<E>(Scheduler, PhantomData<E>);
 
-/// Returns the runner of the shards of one type of entities.
-pub(crate) fn runner<E: AsyncEntity>(options: EntityOptions<E>) -> Arc<dyn Runner> {
-    let codec = Codec::of::<E::Key, E::Message>();
-    ShardRunner::create(options.settings.clone(), codec, Arc::new(options))
+/// The options of entities, and the count of their users.
+struct Typed<E: AsyncEntity> {
+    options: EntityOptions<E>,
+    users: watch::Sender<()>,
+}
+
+/// Hides the type of some entities.
+pub(super) fn entity_type<E: AsyncEntity>(options: EntityOptions<E>) -> Arc<dyn EntityType> {
+    Arc::new(Typed { options, users: watch::Sender::default() })
 }
 
 impl<E: AsyncEntity> Worker<E> {
-    fn new(parts: &Parts, entities: Entities<E>, options: Arc<EntityOptions<E>>) -> Self {
+    fn new(parts: &Parts, entities: Entities<E>, typed: &Typed<E>) -> Self {
         let host = Host::new(&entities.0.router, parts, Method::names::<E::Message>());
         let seed = Seed::new(host.system().random());
-        let idle = IdleTable::new(Environment { host: host.clone(), entities, options }, &seed);
+        let environment = Environment {
+            host: host.clone(),
+            entities,
+            options: typed.options.clone(),
+            _user: typed.users.subscribe(),
+        };
+        let idle = IdleTable::new(environment, &seed);
         let tick: Tick = |shard, executor, key, message| {
             deliver::<E>(shard, executor, key.typed::<E::Key>().clone(), message.typed(), None);
         };
@@ -103,13 +116,27 @@ impl<E: AsyncEntity> Actor for Worker<E> {
     }
 }
 
-impl<E: AsyncEntity> EntityType for EntityOptions<E> {
+impl<E: AsyncEntity> EntityType for Typed<E> {
     fn id(&self) -> TypeId {
         TypeId::of::<E>()
     }
 
+    fn settings(&self) -> &Settings {
+        &self.options.settings
+    }
+
+    fn users(&self) -> &watch::Sender<()> {
+        &self.users
+    }
+
+    fn revise(&self, worker: &mut Scheduler) {
+        let table: &mut IdleTable<E> = <dyn Any>::downcast_mut(worker.revise(self.settings()))
+            .expect("a worker runs one type of entities");
+        table.activator.revise(self.options.clone(), self.users.subscribe());
+    }
+
     fn family(&self, shared: &Arc<Shared>, name: &Name, since: u64) -> AnyFamily {
-        let sender = Sender::new(shared, name.clone(), self.settings.shards, since);
+        let sender = Sender::new(shared, name.clone(), self.settings().shards, since);
         family::<E::Key, E::Message>(sender, encoding::decode)
     }
 
@@ -119,9 +146,14 @@ impl<E: AsyncEntity> EntityType for EntityOptions<E> {
         parts: Parts,
     ) -> BoxFuture<'_, Result<Arc<dyn LocalWorker>, String>> {
         let Holding { shared, key, row, epoch, lease, .. } = holding;
-        let entities = Entities::new(shared, key.name.clone(), self.settings.shards, row.created);
+        let entities = Entities::new(shared, key.name.clone(), self.settings().shards, row.created);
         let system = shared.node.system();
-        let make = move || Worker::new(&parts, entities.clone(), self.clone());
+        // The supervisor keeps `make`, which must not keep options that are replaced later.
+        let first = Mutex::new(Some((parts, self.users.subscribe(), self)));
+        let make = move || {
+            let (parts, _user, typed) = first.lock().take().expect("a worker starts only once");
+            Worker::new(&parts, entities.clone(), &typed)
+        };
         let mut child = system.supervised(format!("{}@{epoch}", key.name), make);
         if shared.jobs(&key.name).is_some() {
             child = child.shutdown(Shutdown::Infinity);

@@ -16,7 +16,7 @@ use crate::holding::{Holding, Order};
 /// The time for jobs beside nodes of earlier releases, whose calls wait for the whole move.
 const BESIDE_OLDER: Duration = Duration::from_secs(5);
 
-const CANCELLED: &str = "turns were cancelled, because they did not end in time";
+pub(crate) const CANCELLED: &str = "turns were cancelled, because they did not end in time";
 
 /// The work on this node that the shards of some entities stand for.
 pub trait Jobs: Send + Sync + 'static {
@@ -57,9 +57,10 @@ impl Holding {
     pub(crate) async fn finish_jobs(&self, jobs: &dyn Jobs) {
         let shared = &self.shared;
         let shard = self.key.shard.unwrap_or_default();
-        let moves = matches!(self.next_order().await, Order::Move(_));
+        let order = self.next_order().await;
+        let moves = matches!(order, Order::Move(_));
         let unlimited = async {
-            if !moves {
+            if order == Order::Close {
                 // A job may call any other shard, and no other node takes this one.
                 shared.drain_jobs().await;
             }

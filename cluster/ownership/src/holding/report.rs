@@ -6,6 +6,7 @@ use umbel_actors::ShutdownReport;
 use umbel_cluster::__private::Account;
 use umbel_grants::Name;
 
+use crate::holding::census::Totals;
 use crate::holding::shared::Shared;
 use crate::table::packet::{Packet, Path};
 
@@ -23,24 +24,34 @@ pub(crate) fn account(shared: &Shared) -> Account {
     Box::new(move |report: &mut ShutdownReport| {
         for (name, runner, before) in before {
             let now = runner.census().unwrap_or_default().totals;
-            report.lost_messages += now.refused - before.refused;
-            if let lost @ 1.. = now.lost - before.lost {
-                report.failed.push(format!("{name} ({lost} entities were not handed over)"));
-            }
             let elsewhere = |losses: &BTreeMap<Name, u64>| losses.get(&name).copied().unwrap_or(0);
-            if let lost @ 1.. = elsewhere(&links.losses.lock()) - elsewhere(&known) {
-                report.failed.push(format!("{name} ({lost} entities were lost on another node)"));
-            }
-            if let failed @ 1.. = now.failed_last_turns - before.failed_last_turns {
-                report
-                    .failed
-                    .push(format!("{name} ({failed} entities have failed in their last turn)"));
-            }
-            if let failed @ 1.. = now.failed_partings - before.failed_partings {
-                report.failed.push(format!("{name} ({failed} entities have failed in `stopped`)"));
-            }
+            let lost_elsewhere = elsewhere(&links.losses.lock()) - elsewhere(&known);
+            add_losses(report, &name, before, now, lost_elsewhere);
         }
     })
+}
+
+/// Adds the losses of some entities between two counts to a report.
+pub(crate) fn add_losses(
+    report: &mut ShutdownReport,
+    name: &Name,
+    before: Totals,
+    now: Totals,
+    lost_elsewhere: u64,
+) {
+    report.lost_messages += now.refused - before.refused;
+    if let lost @ 1.. = now.lost - before.lost {
+        report.failed.push(format!("{name} ({lost} entities were not handed over)"));
+    }
+    if let lost @ 1.. = lost_elsewhere {
+        report.failed.push(format!("{name} ({lost} entities were lost on another node)"));
+    }
+    if let failed @ 1.. = now.failed_last_turns - before.failed_last_turns {
+        report.failed.push(format!("{name} ({failed} entities have failed in their last turn)"));
+    }
+    if let failed @ 1.. = now.failed_partings - before.failed_partings {
+        report.failed.push(format!("{name} ({failed} entities have failed in `stopped`)"));
+    }
 }
 
 /// Reports lost states to a node that stays, if this one leaves. Its own counts end with it.
@@ -77,7 +88,7 @@ pub(crate) fn pass_back(shared: &Shared, entities: &Name, states: u64) {
 pub(crate) fn unmoved(shared: &Shared) -> Vec<String> {
     shared.state.lock().out_of_time.cancel();
     let mut state = shared.state.lock();
-    let mut unmoved = std::mem::take(&mut state.overdue);
+    let mut unmoved: Vec<_> = state.overdue.drain(..).map(|(_, loss)| loss).collect();
     if state.has_killed {
         unmoved.push("owned actors (they were killed with the lease of this node)".to_owned());
     }

@@ -1,20 +1,20 @@
 //! The names and shards that this node holds under its session.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::{Lease, Placement};
-use umbel_grants::{Grant, Grants, Key, Purpose, SessionId};
+use umbel_grants::{Grant, Grants, Key, Kind, Purpose, SessionId};
 use umbel_protocol::NodeName;
 
 use crate::holding::inbox::{self, Opening};
 use crate::holding::loan::Loans;
 use crate::holding::shared::{Runners, Shared};
-use crate::holding::{Holding, Lapse, Order, Transfer};
+use crate::holding::{Holding, Lapse, Order, Runner, Transfer, withdrawn};
 
 /// Maximum length of the states that wait for their shards to open.
 const ARRIVED_BYTES_MAX: usize = 1 << 30;
@@ -45,6 +45,8 @@ pub(crate) struct Holdings {
 struct Held {
     epoch: u64,
     order: watch::Sender<Order>,
+    /// The kind and the runner, unless the name is claimed or the grant is declined.
+    placed: Option<(Kind, Weak<dyn Runner>)>,
     /// The nodes that have sent their last message to this epoch.
     marked_by: BTreeSet<NodeName>,
     _task: AbortOnDropHandle<()>,
@@ -139,15 +141,17 @@ impl Holdings {
         let is_complete = self.arrived.get(key).is_some_and(|it| has_ended(it.epoch));
         let arrived = is_complete.then(|| self.arrived.remove(key)).flatten();
         let own = grant.filter(|grant| grant.session == self.session && !self.is_closing);
-        let Some((row, grant)) = row.zip(own) else { return };
+        let Some((row, grant)) = row.zip(own).filter(|_| !key.is_withdrawal()) else { return };
         let held = self.held.entry(key.clone()).or_insert_with(|| {
             let runner = match &row.purpose {
-                Purpose::Claimed { token } => runners.claimed.get(token),
-                Purpose::Placed { kind, .. } => runners.offered.get(kind),
+                Purpose::Claimed { token } => runners.claimed.get(token).cloned(),
+                Purpose::Placed { kind, .. } => runners.for_grant(kind, grant),
             };
+            let running = runner.as_ref().filter(|it| !withdrawn::declines(&***it));
+            let placed = row.kind().cloned().zip(running.map(Arc::downgrade));
             let transfer =
                 arrived.filter(|it| grant.follows == Some(it.epoch)).unwrap_or_default().transfer;
-            let lease = match (&row.purpose, runner.map(|it| it.at_lapse())) {
+            let lease = match (&row.purpose, runner.as_ref().map(|it| it.at_lapse())) {
                 _ if table.is_revocable(key) => &self.endless,
                 // A program may use a claim as a lock, and learns of its loss by the actor's end.
                 (Purpose::Claimed { .. }, _) | (_, Some(Lapse::End)) => &self.unbroken,
@@ -165,10 +169,8 @@ impl Holdings {
                 resists_freeze: OnceLock::new(),
                 orders,
             };
-            let task = AbortOnDropHandle::new(
-                shared.runtime.spawn(holding.run(runner.cloned(), transfer)),
-            );
-            Held { epoch: grant.epoch, order, marked_by: BTreeSet::new(), _task: task }
+            let task = AbortOnDropHandle::new(shared.runtime.spawn(holding.run(runner, transfer)));
+            Held { epoch: grant.epoch, order, placed, marked_by: BTreeSet::new(), _task: task }
         });
         if let Some(moving) = grant.moving {
             held.order.send_replace(Order::Move(moving));
@@ -264,6 +266,31 @@ impl Holdings {
         let held = self.held.iter().filter(|(_, held)| !held.order.is_closed());
         let lingering = self.lingering.iter().filter(|(_, task)| !task.is_finished());
         held.map(|(key, _)| key).chain(lingering.map(|(key, _)| key))
+    }
+
+    /// Returns the runner of an actor that has not ended.
+    pub(crate) fn runner(&self, key: &Key) -> Option<&Weak<dyn Runner>> {
+        let held = self.held.get(key).filter(|held| !held.order.is_closed())?;
+        held.placed.as_ref().map(|(_, runner)| runner)
+    }
+
+    /// Returns whether a singleton or any entities of a kind still run here.
+    pub(crate) fn runs(&self, kind: &Kind) -> bool {
+        let keys = kind.keys();
+        self.of_kind(kind).any(|held| !held.order.is_closed())
+            || self.lingering.iter().any(|(key, task)| keys.contains(key) && !task.is_finished())
+    }
+
+    /// Asks the singleton or the shards of a kind to stop, unless they have another order.
+    pub(crate) fn stop(&self, kind: &Kind) {
+        for held in self.of_kind(kind).filter(|held| *held.order.borrow() == Order::Run) {
+            held.order.send_replace(Order::Stop);
+        }
+    }
+
+    fn of_kind(&self, kind: &Kind) -> impl Iterator<Item = &Held> {
+        let held = self.held.range(kind.keys()).map(|(_, held)| held);
+        held.filter(move |held| held.placed.as_ref().is_some_and(|(its, _)| its == kind))
     }
 
     /// Asks all actors to stop, and starts no more.

@@ -21,6 +21,7 @@ use crate::holding::database::Database;
 use crate::holding::jobs::Jobs;
 use crate::holding::routes::{Routes, Stage, Target, View};
 use crate::holding::set::Holdings;
+use crate::holding::withdrawn::Withdrawn;
 use crate::holding::{AnyFamily, Runner};
 use crate::probe::{Probe, Safeguard};
 use crate::table::client::Client;
@@ -72,7 +73,7 @@ pub(crate) struct State {
     pub(crate) gates: BTreeMap<Name, Arc<dyn Any + Send + Sync>>,
     pub(crate) families: Families,
     /// The actors whose moves have lost work, for the report of a leave.
-    pub(crate) overdue: Vec<String>,
+    pub(crate) overdue: Vec<(Key, String)>,
     /// True if the end of a session has killed actors, for the same report.
     pub(crate) has_killed: bool,
     /// Cancelled when a leave has no more time for its hand-over.
@@ -87,6 +88,8 @@ pub(crate) struct State {
     pub(crate) skips_busy_senders: bool,
     /// True if asks have moved with the queue of an entity. Their answers pass through this node.
     pub(crate) has_moved_asks: bool,
+    /// Cancelled when the first offer is [revised](Runners::revised).
+    pub(crate) first_revision: CancellationToken,
 }
 
 /// The families that a node has used: by name, by the type of the messages, and by whether the
@@ -97,6 +100,10 @@ pub(crate) type Families = BTreeMap<(Name, TypeId, bool), AnyFamily>;
 #[derive(Default)]
 pub(crate) struct Runners {
     pub(crate) offered: BTreeMap<Kind, Arc<dyn Runner>>,
+    /// The kinds for which this node wants no grants. One that is also offered waits for the checks of that offer.
+    pub(crate) withdrawn: BTreeMap<Kind, Withdrawn>,
+    /// The kinds that were ever withdrawn, or given another constructor.
+    pub(crate) revised: BTreeSet<Kind>,
     /// The types of the offered kinds.
     pub(crate) signatures: BTreeMap<Kind, Signature>,
     /// The databases that all nodes with a kind must share, by the name of the kind.
@@ -115,6 +122,12 @@ impl State {
     /// Returns the session, unless this node is frozen.
     pub(crate) fn lease(&self) -> Option<SessionId> {
         self.holdings.as_ref().filter(|it| it.has_lease()).map(|it| it.session)
+    }
+
+    /// Records that the offer of a kind has changed. The caller notifies [`Shared::changed`].
+    pub(crate) fn revise(&mut self, kind: &Kind) {
+        self.runners.revised.insert(kind.clone());
+        self.first_revision.cancel();
     }
 
     /// Kills everything that runs under the session.

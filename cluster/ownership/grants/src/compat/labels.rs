@@ -107,17 +107,9 @@ fn signatures(session: &Session, prefix: &str) -> impl Iterator<Item = Signature
     labels.map_while(move |it| it.name().as_str().strip_prefix(prefix)).filter_map(Signature::parse)
 }
 
-/// Returns the beginning of the labels of a kind: the version of their format, and the FNV-1a hash of
-/// the kind's name, which would not fit.
+/// Returns the beginning of the labels of a kind: the version of their format, and the kind's digest.
 fn prefix(kind: &Kind) -> String {
-    let sort = match kind {
-        Kind::Actor(_) => 'a',
-        Kind::Singleton(_) => 's',
-        Kind::Entities(..) => 'e',
-    };
-    let add = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    let hash = kind.name().as_str().bytes().fold(0xcbf2_9ce4_8422_2325, add);
-    format!("{RESERVED}type/1/{sort}{hash:016x}/")
+    format!("{RESERVED}type/1/{}/", kind.digest())
 }
 
 #[cfg(test)]

@@ -46,6 +46,8 @@ pub(super) struct Pool<'a> {
     rows: Vec<(&'a Key, &'a Row)>,
     /// The number of rows of each session that can get more.
     loads: BTreeMap<SessionId, usize>,
+    /// The sessions that have withdrawn their offer of the kind.
+    pub(super) withdrawn: BTreeSet<SessionId>,
 }
 
 impl<'a> Draft<'a> {
@@ -63,6 +65,7 @@ impl<'a> Draft<'a> {
         let mut draft = Self { nodes: nodes.collect(), moves: 0, commands: Vec::new() };
         table.moves().for_each(|(_, it)| draft.count_move(it.session, it.destination()));
         let mut pools = BTreeMap::new();
+        let withdrawing = table.withdrawing();
         for (key, row) in table.rows().iter().filter(|(key, _)| !key.is_note()) {
             let holder = row.grant.map(|grant| grant.destination());
             if let Some(node) = holder.and_then(|id| draft.nodes.get_mut(&id)) {
@@ -71,10 +74,16 @@ impl<'a> Draft<'a> {
             let Purpose::Placed { kind, .. } = &row.purpose else { continue };
             let is_permanent = row.policy.restart == Restart::Permanent;
             let pool = pools.entry((kind, &row.policy.role, is_permanent)).or_insert_with(|| {
-                let sessions = table.sessions().iter();
+                let withdrawn: BTreeSet<_> = withdrawing
+                    .iter()
+                    .copied()
+                    .filter(|id| table.has_withdrawn(*id, kind))
+                    .collect();
+                let sessions = table.sessions().iter().filter(|(id, _)| !withdrawn.contains(id));
                 let candidates =
                     sessions.filter(|(id, it)| responsive.contains(id) && it.accepts(row));
-                Pool { kind, rows: Vec::new(), loads: candidates.map(|(id, _)| (*id, 0)).collect() }
+                let loads = candidates.map(|(id, _)| (*id, 0)).collect();
+                Pool { kind, rows: Vec::new(), loads, withdrawn }
             });
             pool.rows.push((key, row));
             if let Some(load) = holder.and_then(|id| pool.loads.get_mut(&id)) {
@@ -84,7 +93,7 @@ impl<'a> Draft<'a> {
         (draft, pools.into_values().collect())
     }
 
-    /// Assigns the rows that have no holder, and moves those of the `leaving` sessions.
+    /// Assigns the rows that have no holder, and moves those of sessions that are `leaving` or have withdrawn.
     pub(super) fn place(
         &mut self,
         pool: &mut Pool<'a>,
@@ -94,7 +103,7 @@ impl<'a> Draft<'a> {
         for (key, row) in pool.rows.clone() {
             let may_assign = self.commands.len() < ASSIGNMENTS_MAX && !is_delayed(key);
             let is_due = row.grant.map_or(may_assign, |grant| {
-                leaving.contains(&grant.session)
+                (leaving.contains(&grant.session) || pool.withdrawn.contains(&grant.session))
                     && can_move(row, grant)
                     && self.nodes[&grant.session].moves < EVACUATIONS_MAX
             });

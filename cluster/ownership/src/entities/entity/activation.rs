@@ -4,8 +4,9 @@ use std::any::Any;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tokio::sync::watch;
 use umbel_actors::simple::ActorResult;
-use umbel_actors::supervision::__private::contained::Contained;
+use umbel_actors::supervision::__private::contained::{self, Contained};
 
 use super::{AsyncEntity, Entities, EntityContext, EntityOptions};
 use crate::entities::host::Host;
@@ -35,7 +36,9 @@ pub(in crate::entities) struct Activation<E: AsyncEntity> {
 pub(in crate::entities) struct Environment<E: AsyncEntity> {
     pub(in crate::entities) host: Arc<Host>,
     pub(in crate::entities) entities: Entities<E>,
-    pub(in crate::entities) options: Arc<EntityOptions<E>>,
+    pub(in crate::entities) options: EntityOptions<E>,
+    /// Shows that these options are in use.
+    pub(in crate::entities) _user: watch::Receiver<()>,
 }
 
 /// The source of a worker's activations. It reuses their boxes, so that a turn needs no allocation.
@@ -160,6 +163,35 @@ impl<E: AsyncEntity> Activator<E> {
         spare.epoch = epoch;
         spare.state = state;
         spare
+    }
+
+    /// Sets the options of all later turns.
+    pub(in crate::entities) fn revise(
+        &mut self,
+        options: EntityOptions<E>,
+        user: watch::Receiver<()>,
+    ) {
+        let host = self.environment.host.clone();
+        let entities = self.environment.entities.clone();
+        *self = Self::new(Environment { host, entities, options, _user: user });
+    }
+
+    /// Gives the current options to an entity whose last turn had others.
+    pub(in crate::entities) fn update(&self, entity: &mut dyn Instance) {
+        let entity = Activation::<E>::of(entity);
+        if !Arc::ptr_eq(&entity.environment, &self.environment) {
+            entity.environment = self.environment.clone();
+            self.prepare(entity.state.as_deref_mut().into_iter());
+        }
+    }
+
+    /// Prepares running entities with the current options. They keep their states after a panic.
+    pub(in crate::entities) fn prepare<'a>(&self, states: impl Iterator<Item = &'a mut E>) {
+        let Some(prepare) = &self.environment.options.prepare else { return };
+        if let Some(why) = states.filter_map(|it| contained::run(|| prepare(it)).err()).last() {
+            let entities = self.environment.host.name();
+            tracing::error!(target: "umbel", entities, why, "`prepare` has failed for running entities");
+        }
     }
 
     /// Decodes an entity from the bare form.

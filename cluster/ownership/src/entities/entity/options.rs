@@ -1,6 +1,7 @@
 //! The options of a type of entities.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -13,13 +14,13 @@ use crate::entities::state::StateCodec;
 use crate::error::OwnershipError;
 use crate::holding::Lapse;
 
-/// The options of a type of entities. Use the same ones on every node.
+/// The options of a type of entities. Use the same ones on every node. Clones share the resources.
 #[must_use]
 pub struct EntityOptions<E: AsyncEntity> {
-    pub(super) resources: E::Resources,
+    pub(super) resources: Arc<E::Resources>,
     pub(in crate::entities) settings: Settings,
-    pub(super) prepare: Option<Box<Prepare<E>>>,
-    pub(super) codec: Option<StateCodec<E::Key, E>>,
+    pub(super) prepare: Option<Arc<Prepare<E>>>,
+    pub(super) codec: Option<Arc<StateCodec<E::Key, E>>>,
 }
 
 type Prepare<E> = dyn Fn(&mut E) + Send + Sync;
@@ -35,7 +36,12 @@ impl<E: AsyncEntity> EntityOptions<E> {
 
     /// Returns the defaults, for entities that share `resources` on this node.
     pub fn with_resources(resources: E::Resources) -> Self {
-        Self { resources, settings: Settings::default(), prepare: None, codec: None }
+        Self {
+            resources: Arc::new(resources),
+            settings: Settings::default(),
+            prepare: None,
+            codec: None,
+        }
     }
 
     /// Kills the entities when the lease lapses, for those that stand for work outside their turns.
@@ -71,12 +77,12 @@ impl<E: AsyncEntity> EntityOptions<E> {
 
     /// Calls `prepare` for each [`Entity`] that starts on this node or moves to it, before all its methods.
     /// Use it for fields that belong to the node, such as a handle to a database. An [`AsyncEntity`] has its
-    /// [resources](Self::with_resources) for that.
+    /// [resources](Self::with_resources) for that. The reload of a module calls it again for its running entities.
     pub fn prepare(self, prepare: impl Fn(&mut E) + Send + Sync + 'static) -> Self
     where
         E: Entity,
     {
-        Self { prepare: Some(Box::new(prepare)), ..self }
+        Self { prepare: Some(Arc::new(prepare)), ..self }
     }
 
     /// Sets the number of messages in one entity's queue from which its senders wait. Messages that are
@@ -116,7 +122,7 @@ impl<E: AsyncEntity> EntityOptions<E> {
     where
         E: Serialize + DeserializeOwned,
     {
-        Self { codec: Some(StateCodec::new()), ..self }
+        Self { codec: Some(Arc::new(StateCodec::new())), ..self }
     }
 
     /// Records in `store` which entities have started and not stopped. The next holder starts them
@@ -136,6 +142,17 @@ impl<E: AsyncEntity> EntityOptions<E> {
 impl<E: AsyncEntity<Resources: Default>> Default for EntityOptions<E> {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+impl<E: AsyncEntity> Clone for EntityOptions<E> {
+    fn clone(&self) -> Self {
+        Self {
+            resources: self.resources.clone(),
+            settings: self.settings.clone(),
+            prepare: self.prepare.clone(),
+            codec: self.codec.clone(),
+        }
     }
 }
 
