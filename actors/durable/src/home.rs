@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use thiserror::Error;
+use tokio::time::Instant;
 use umbel_actors::System;
 use umbel_derive::DebugAsDisplay;
 
@@ -43,6 +44,10 @@ pub trait Cluster: Send + Sync + 'static {
         store: Arc<dyn Store>,
         failover: Failover,
     ) -> BoxFuture<'_, Result<(), StartError>>;
+
+    /// Hands this node's shards of a kind over, and cancels their turns at `until`. Returns one line for each loss.
+    /// [`host`](Self::host) may follow again.
+    fn unhost(&self, kind: &'static str, until: Instant) -> BoxFuture<'_, Vec<String>>;
 
     /// Returns the shards of a kind that this node has by the cluster's newest decisions. Waits while it cannot learn those.
     fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>>;

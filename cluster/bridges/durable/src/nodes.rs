@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{AskError, System};
 use umbel_durable::__private::{Cluster, Inbox, Outcome, Request};
@@ -14,6 +15,7 @@ use umbel_durable::store::{Deployment, SHARDS, shard_of};
 use umbel_durable::{DurableError, Failover, Home, StartError, Store};
 use umbel_ownership::__private::{
     DATABASE, MovingHolder, fail_early, held_shards, holder_replaced, require_database, set_jobs,
+    withdraw_entities,
 };
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
@@ -60,6 +62,8 @@ struct Known {
     searched: BTreeMap<&'static str, Instant>,
     /// The kinds whose declaration has begun, and has not accepted this node's database.
     undeclared: BTreeSet<&'static str>,
+    /// The tasks that repeat a declaration.
+    repeating: BTreeMap<&'static str, JoinHandle<()>>,
     comparisons: BTreeMap<&'static str, Arc<Comparison>>,
 }
 
@@ -164,7 +168,10 @@ impl Cluster for Nodes {
                 Ok(()) => Ok(()),
                 // An outage of the database does not fail a start.
                 Err(OwnershipError::Unknown) if self.owned.has_lease() => {
-                    tokio::spawn(self.clone().declare_later(kind, inbox));
+                    let task = tokio::spawn(self.clone().declare_later(kind, inbox));
+                    if let Some(earlier) = self.known.lock().repeating.insert(kind, task) {
+                        earlier.abort();
+                    }
                     Ok(())
                 }
                 Err(OwnershipError::Invalid { what: DATABASE, why }) => {
@@ -172,6 +179,19 @@ impl Cluster for Nodes {
                 }
                 Err(why) => Err(StartError::NotStarted { kind, why: why.to_string() }),
             }
+        })
+    }
+
+    fn unhost(&self, kind: &'static str, until: Instant) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            let repeating = self.known.lock().repeating.remove(kind);
+            if let Some(task) = repeating {
+                task.abort();
+                // Until its end, the task could declare the kind again.
+                let _ = task.await;
+            }
+            self.known.lock().undeclared.remove(kind);
+            withdraw_entities(&self.owned, &name(kind), SHARDS as u16, until).await
         })
     }
 
