@@ -1,27 +1,34 @@
+//! One client's connection, and the choice of its protocol.
+
+mod http1;
+mod http2;
+mod paced_body;
+mod upgrade;
+
+use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
-use tokio::time::sleep;
+use tokio::time::timeout;
 
+pub use self::upgrade::UpgradeEnd;
 use crate::dispatch::Dispatch;
 use crate::options::HttpOptions;
 use crate::phase::Phases;
 use crate::request_body::{RequestBody, is_json};
+use crate::socket::{Socket, SocketControl};
 use crate::stream::Stream;
 use crate::tracker::TrackedBody;
 
 /// The state of a server on its way to being shut down.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
     /// The server accepts connections.
     Serving,
@@ -34,13 +41,20 @@ pub(crate) enum Stage {
 /// Time that a shutdown waits for a request on a connection that has none in progress.
 const GRACE: Duration = Duration::from_millis(500);
 
+/// The first bytes of a client that uses HTTP/2.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+type Io = Stream<Socket>;
+
 /// The state that all connections of a server share.
 #[derive(Debug)]
 pub(crate) struct ServerContext {
     pub(crate) dispatch: Dispatch,
     pub(crate) options: HttpOptions,
-    /// Number of connections that were closed with a request in progress.
+    /// Number of requests that a shutdown has cut off.
     pub(crate) interrupted: AtomicUsize,
+    /// Number of connections that a shutdown still waits for.
+    pub(crate) running: AtomicUsize,
 }
 
 impl ServerContext {
@@ -49,54 +63,27 @@ impl ServerContext {
         self: Arc<Self>,
         stream: TcpStream,
         peer: SocketAddr,
-        mut stage: watch::Receiver<Stage>,
+        stage: watch::Receiver<Stage>,
         permit: OwnedSemaphorePermit,
     ) {
         let phases = Arc::new(Phases::default());
-        let io = Stream::new(stream, phases.clone(), &self.options, permit);
-        let service = service_fn(|request| {
-            let (context, phases) = (self.clone(), phases.clone());
-            async move { Ok::<_, std::convert::Infallible>(context.answer(request, peer, phases).await) }
-        });
-        let connection = http1::Builder::new()
-            .max_header_size(self.options.head_bytes_max)
-            .max_buf_size(self.options.head_bytes_max)
-            // `Stream` has its own timeouts. They distinguish slow headers from an idle client.
-            .header_read_timeout(None)
-            .serve_connection(TokioIo::new(io), service)
-            .with_upgrades();
-        let mut connection = pin!(connection);
-
-        let is_shutting_down = |stage: &Stage| *stage != Stage::Serving;
-        tokio::select! {
+        let (socket, control) = Socket::new(stream);
+        let mut io = Stream::new(socket, phases.clone(), &self.options, permit);
+        self.running.fetch_add(1, Ordering::SeqCst);
+        let connection = Connection { server: self, peer, phases, socket: control, stage };
+        let grace = async {
+            connection.until(Stage::Draining).await;
+            let _ = timeout(GRACE, connection.until(Stage::Closing)).await;
+        };
+        let is_http2 = tokio::select! {
             biased;
-            outcome = connection.as_mut() => return log_outcome(peer, outcome),
-            // An error means that the server was dropped.
-            changed = stage.wait_for(is_shutting_down) => if changed.is_err() { return },
-        }
-        connection.as_mut().graceful_shutdown();
-        let closing = stage.wait_for(|stage| *stage == Stage::Closing);
-        let mut closing = pin!(closing);
-        let mut grace = pin!(sleep(GRACE));
-        let mut has_grace_ended = false;
-        loop {
-            tokio::select! {
-                biased;
-                outcome = connection.as_mut() => return log_outcome(peer, outcome),
-                _ = &mut closing => {
-                    if phases.now().is_active() {
-                        // Count first: dropping `stage` reports that this connection has ended.
-                        self.interrupted.fetch_add(1, Ordering::SeqCst);
-                    }
-                    return;
-                }
-                () = &mut grace, if !has_grace_ended => {
-                    has_grace_ended = true;
-                    if !phases.now().is_active() {
-                        return;
-                    }
-                }
-            }
+            is_http2 = connection.has_preface(&mut io) => is_http2,
+            () = grace => return,
+        };
+        match is_http2 {
+            Ok(true) => Box::pin(connection.serve_http2(io)).await,
+            Ok(false) => connection.serve_http1(io).await,
+            Err(why) => tracing::debug!(%peer, %why, "connection failed"),
         }
     }
 
@@ -113,9 +100,49 @@ impl ServerContext {
     }
 }
 
-fn log_outcome(peer: SocketAddr, outcome: hyper::Result<()>) {
-    if let Err(why) = outcome {
-        let cause = std::error::Error::source(&why);
-        tracing::debug!(%peer, %why, cause, "connection failed");
+/// An open connection. A shutdown waits until it is dropped.
+struct Connection {
+    server: Arc<ServerContext>,
+    peer: SocketAddr,
+    phases: Arc<Phases>,
+    socket: Arc<SocketControl>,
+    stage: watch::Receiver<Stage>,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.server.running.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl Connection {
+    /// Returns whether the input begins with the preface of HTTP/2, and leaves it unread.
+    async fn has_preface(&self, io: &mut Io) -> io::Result<bool> {
+        let mut first = [0; PREFACE.len()];
+        let mut length = 0;
+        while length < PREFACE.len() && PREFACE.starts_with(&first[..length]) {
+            match io.read(&mut first[length..]).await? {
+                0 => break,
+                read => length += read,
+            }
+        }
+        self.socket.put_back(&first[..length]);
+        Ok(first == PREFACE)
+    }
+
+    /// Waits until the server has reached a stage, or was dropped.
+    async fn until(&self, stage: Stage) {
+        let _ = self.stage.clone().wait_for(|now| *now >= stage).await;
+    }
+
+    fn count_interrupted(&self, requests: usize) {
+        self.server.interrupted.fetch_add(requests, Ordering::SeqCst);
+    }
+
+    fn log_outcome(&self, outcome: hyper::Result<()>) {
+        if let Err(why) = outcome {
+            let cause = std::error::Error::source(&why);
+            tracing::debug!(peer = %self.peer, %why, cause, "connection failed");
+        }
     }
 }

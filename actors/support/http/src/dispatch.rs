@@ -14,9 +14,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metrics::SharedString;
 use serde_json::json;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tower::Service;
 
+use crate::deadline::RequestTimer;
 use crate::metrics::Metrics;
 use crate::phase::Phases;
 use crate::problem::Problem;
@@ -36,22 +37,6 @@ const PATH_BYTES_MAX: usize = 200;
 
 pub(crate) type AskReadiness = Arc<dyn Fn() -> BoxFuture<'static, Readiness> + Send + Sync>;
 
-/// The moment at which the server gives up a request, by [`HttpOptions::deadline`](crate::HttpOptions::deadline).
-///
-/// Each request has it as an extension. A handler with longer work can begin a streamed response before it.
-#[derive(Clone, Copy, Debug)]
-pub struct Deadline {
-    since: Instant,
-    within: Duration,
-}
-
-impl Deadline {
-    /// Returns the time until the deadline.
-    pub fn remaining(self) -> Duration {
-        self.within.saturating_sub(self.since.elapsed())
-    }
-}
-
 /// Finds the router for each request, and answers the requests without one.
 pub(crate) struct Dispatch {
     pub(crate) routes: Routes,
@@ -68,11 +53,14 @@ impl Dispatch {
         mut request: Request,
         phases: Arc<Phases>,
     ) -> hyper::Response<TrackedBody> {
-        request.extensions_mut().insert(Deadline { since: Instant::now(), within: self.deadline });
+        let timer = RequestTimer::start(self.deadline, request.extensions_mut());
         // Read before the table, whose last router may be mounted in between.
         let is_incomplete = self.routes.is_incomplete();
-        let found = self.routes.find(request.uri().path());
         let own = RESERVED.into_iter().find(|own| *own == request.uri().path());
+        let found = match own {
+            Some(_) => None,
+            None => self.routes.find(request.method(), request.uri(), is_incomplete),
+        };
         let (prefix, generation) = match (&found, own) {
             (Some(Found::Mounted(generation)), _) => {
                 (SharedString::from_shared(generation.prefix.clone()), Some(generation.clone()))
@@ -98,7 +86,7 @@ impl Dispatch {
             // A response to HEAD has no body, although its headers may describe one.
             if is_head { response } else { Problem::of(response).await }
         };
-        let mut response = self.within_deadline(answer, &phases).await;
+        let mut response = Self::within_deadline(&timer, answer, &phases).await;
         tracker.status = Some(response.status());
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             phases.upgrade();
@@ -111,24 +99,22 @@ impl Dispatch {
 
     /// Returns the response, or an error response if the handler panics or exceeds the deadline.
     async fn within_deadline(
-        &self,
+        timer: &RequestTimer,
         answer: impl Future<Output = Response>,
         phases: &Phases,
     ) -> Response {
-        match timeout(self.deadline, AssertUnwindSafe(answer).catch_unwind()).await {
+        match timer.limit(AssertUnwindSafe(answer).catch_unwind()).await {
             Ok(Ok(response)) => response,
             Ok(Err(_)) => Problem::new(StatusCode::INTERNAL_SERVER_ERROR)
                 .detail("the handler panicked: see the log of the process")
                 .into_response(),
-            Err(_) if phases.is_awaited() => {
-                let problem = Problem::new(StatusCode::REQUEST_TIMEOUT).detail(format!(
-                    "the request's body did not arrive within {:?}",
-                    self.deadline
-                ));
+            Err(within) if phases.is_awaited() => {
+                let problem = Problem::new(StatusCode::REQUEST_TIMEOUT)
+                    .detail(format!("the request's body did not arrive within {within:?}"));
                 ([(CONNECTION, CLOSE)], problem).into_response()
             }
-            Err(_) => Problem::new(StatusCode::GATEWAY_TIMEOUT)
-                .detail(format!("the handler did not respond within {:?}", self.deadline))
+            Err(within) => Problem::new(StatusCode::GATEWAY_TIMEOUT)
+                .detail(format!("the handler did not respond within {within:?}"))
                 .into_response(),
         }
     }

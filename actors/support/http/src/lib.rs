@@ -35,7 +35,9 @@
 //! | [`Routes`], [`Mounted`], [`Retired`] | mounting, replacing and removing routers |
 //! | [`HttpServer`], [`HttpServerBuilder`], [`HttpOptions`] | serving them |
 //! | [`Readiness`], [`Metrics`] | the content of `/readyz` and `/metrics` |
-//! | [`Problem`] | error responses according to RFC 9457 |
+//! | [`Problem`] | error responses according to RFC 9457, also from the errors of calls |
+//! | [`IdempotencyKey`] | requests that a client may repeat |
+//! | [`RouteDeadline`] | another deadline for one route |
 //! | [`Bearer`], [`Secret`] | access by token |
 //!
 //! # Guarantees for handlers
@@ -46,7 +48,7 @@
 //! * A handler is also dropped 5 s after its client has closed the connection. The server only
 //!   notices this once the handler has read the request's body. A client that closes only its
 //!   writing half looks the same. It gets its response if the response begins within these 5 s, and
-//!   never pauses for longer.
+//!   never pauses for longer. With HTTP/2, the handler is dropped at once.
 //! * If a handler panics, the client gets status 500, and the connection stays open.
 //! * Error responses without a body become problems. So do those with at most 4 KiB of plain text,
 //!   which becomes the detail. All other responses are sent unchanged.
@@ -64,7 +66,7 @@
 //! # Limits
 //! [`HttpOptions`] limits the number of connections, the size of headers, and the time that each
 //! step may take. At most [`ROUTES_MAX`] routers can be mounted, under prefixes of at most
-//! [`PREFIX_BYTES_MAX`] bytes.
+//! [`PREFIX_BYTES_MAX`] bytes. A connection with HTTP/2 has at most 200 requests in progress.
 //!
 //! # Metrics
 //! These are recorded through [`metrics`](::metrics):
@@ -75,13 +77,16 @@
 //! | `umbel_http_request_seconds` | `prefix`, `method` | time until the response was passed on to the connection |
 //! | `umbel_http_requests_under_way` | `prefix` | requests in progress |
 //! | `umbel_http_connections` | | open connections |
+//! | `umbel_http_upgrades_cut_off_total` | | WebSockets and other upgraded connections that were cut off with their module |
 //!
 //! Clients cannot create labels: `prefix` is `none` if no router matches, and `method` is `other`
 //! for non-standard methods. Each request is also logged with [`tracing`], at debug level.
 
 mod bearer;
 mod connection;
+mod deadline;
 mod dispatch;
+mod idempotency_key;
 mod listen;
 mod metrics;
 mod options;
@@ -91,11 +96,13 @@ mod readiness;
 mod request_body;
 mod routes;
 mod server;
+mod socket;
 mod stream;
 mod tracker;
 
 pub use bearer::{Bearer, BearerError, Guarded};
-pub use dispatch::Deadline;
+pub use deadline::{Deadline, RouteDeadline};
+pub use idempotency_key::IdempotencyKey;
 pub use metrics::{InstallError, Metrics};
 pub use options::HttpOptions;
 pub use problem::Problem;
@@ -104,3 +111,10 @@ pub use routes::{MountError, Mounted, PREFIX_BYTES_MAX, RESERVED, ROUTES_MAX, Re
 pub use server::{HttpServer, HttpServerBuilder, StartError};
 pub use umbel_secret::Secret;
 pub use {axum, metrics_exporter_prometheus, serde_json};
+
+/// Items for Umbel's other crates. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::connection::UpgradeEnd;
+    pub use crate::routes::Group;
+}

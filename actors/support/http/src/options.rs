@@ -21,7 +21,7 @@ pub struct HttpOptions {
     /// start of the connection for its first request. Slower connections are closed. Default: 10 s.
     pub head_wait: Duration,
     /// Maximum size of a request line and its headers, at least 8 KiB. Larger ones get status 431,
-    /// and so do more than 100 headers. Default: 64 KiB.
+    /// and so do more than 100 headers in HTTP/1. Default: 64 KiB.
     pub head_bytes_max: usize,
     /// Maximum time that a connection stays open without a request. Default: 75 s.
     ///
@@ -32,11 +32,11 @@ pub struct HttpOptions {
     pub idle: Duration,
     /// Maximum time until a handler returns its response, including the time to read the request's
     /// body. A slower handler is dropped. The client gets status 408 if the handler was waiting for
-    /// the body, otherwise 504. A streamed response may take longer. Applies to all routes of the
-    /// server. Default: 30 s.
+    /// the body, otherwise 504. A streamed response may take longer. A route can have its own
+    /// [`RouteDeadline`](crate::RouteDeadline). Default: 30 s.
     pub deadline: Duration,
     /// Maximum time that a client may stop reading its response. After that the connection is
-    /// closed. Default: 30 s.
+    /// closed, or with HTTP/2 that one stream. Default: 30 s.
     ///
     /// TCP reports the reading in steps of 100 KiB or more, so raise this for clients that read
     /// only a few kilobytes a second.

@@ -1,8 +1,12 @@
+mod calls;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::time::Duration;
 
 use axum::body::{Body, HttpBody, to_bytes};
-use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
@@ -20,6 +24,20 @@ const TEXT_BYTES_MAX: u64 = 4096;
 ///     Err(Problem::new(StatusCode::CONFLICT).detail("tea is sold out").with("item", "tea".into()))
 /// }
 /// ```
+///
+/// # Errors of calls
+/// `?` converts the error of a call to an actor or a service, and logs it:
+///
+/// | the call | status |
+/// |---|---|
+/// | was refused by the method | 409 |
+/// | had an invalid value, or the id of another call | 422 |
+/// | was not executed | 503, with `Retry-After` |
+/// | has an unknown outcome | 504 |
+/// | failed in another way | 500 |
+///
+/// The client sees only the text of a refusal: a string, an error type of your own, or a service's
+/// `Failure` with a code. A method's `anyhow::Error`, boxed error or I/O error gives status 500.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Problem {
     status: StatusCode,
@@ -27,6 +45,7 @@ pub struct Problem {
     title: Option<Cow<'static, str>>,
     detail: Option<String>,
     more: BTreeMap<String, Value>,
+    retry_after_seconds: Option<u32>,
 }
 
 impl Problem {
@@ -39,7 +58,22 @@ impl Problem {
             title: None,
             detail: None,
             more: BTreeMap::new(),
+            retry_after_seconds: None,
         }
+    }
+
+    /// Logs an error, and returns a problem with status 500 that does not show it.
+    #[must_use]
+    pub fn internal(why: impl Display) -> Self {
+        tracing::error!(%why, "a request failed");
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR)
+    }
+
+    /// Sets the header `Retry-After`, rounded up to whole seconds.
+    #[must_use]
+    pub fn retry_after(mut self, wait: Duration) -> Self {
+        self.retry_after_seconds = Some(wait.as_secs_f64().ceil() as u32);
+        self
     }
 
     /// Sets the kind of problem: a URI (the member `type`), and its title.
@@ -118,7 +152,11 @@ const PROBLEM: HeaderValue = HeaderValue::from_static("application/problem+json"
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = self.status;
+        let retry_after = self.retry_after_seconds;
         let mut response = Response::new(self.body());
+        if let Some(seconds) = retry_after {
+            response.headers_mut().insert(RETRY_AFTER, seconds.into());
+        }
         *response.status_mut() = status;
         response.headers_mut().insert(CONTENT_TYPE, PROBLEM);
         response

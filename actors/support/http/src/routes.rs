@@ -1,5 +1,7 @@
 //! The routing table, which can change while servers use it.
 
+mod group;
+mod index;
 mod table;
 
 use std::fmt;
@@ -9,11 +11,14 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use axum::Router;
+use axum::http::{Method, Uri};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
 use umbel_derive::DebugAsDisplay;
 
+pub use group::Group;
+use group::Groups;
 use table::Table;
 pub use table::{PREFIX_BYTES_MAX, ROUTES_MAX};
 
@@ -66,6 +71,8 @@ struct Shared {
 struct Prefixes {
     mounted: Table<Arc<Generation>>,
     suspended: Table<()>,
+    /// The routers of modules.
+    groups: Groups,
 }
 
 /// The entry for a path.
@@ -121,6 +128,15 @@ pub enum MountError {
         /// The prefix.
         prefix: String,
     },
+    /// A module already has one of the routes, or a fallback at the same prefix.
+    #[error("its routes conflict with those of module '{module}': {why}")]
+    #[non_exhaustive]
+    Conflict {
+        /// The module that has the route.
+        module: String,
+        /// A description that names the route.
+        why: String,
+    },
 }
 
 impl Routes {
@@ -139,11 +155,7 @@ impl Routes {
     /// Returns an error if the prefix is invalid, or overlaps with a mounted one or with a path of
     /// the server itself.
     pub fn mount(&self, prefix: &str, router: Router) -> Result<Mounted, MountError> {
-        table::check(prefix)?;
-        let reserved = RESERVED.into_iter().find(|reserved| table::overlap(reserved, prefix));
-        if let Some(by) = reserved {
-            return Err(MountError::Reserved { prefix: prefix.into(), by });
-        }
+        check_prefix(prefix)?;
         let prefix: Arc<str> = prefix.into();
         let generation = Generation::new(&prefix, router);
         // The closure gets a clone: dropping a refused router may unmount others that it owns,
@@ -172,13 +184,14 @@ impl Routes {
         self.shared.is_incomplete.load(Ordering::Acquire)
     }
 
-    /// Returns the entry for a path.
-    pub(crate) fn find(&self, path: &str) -> Option<Found> {
+    /// Returns the entry for a request.
+    pub(crate) fn find(&self, method: &Method, uri: &Uri, is_incomplete: bool) -> Option<Found> {
+        let path = uri.path();
         // The guard keeps the old table alive if it is replaced meanwhile.
         let table = self.shared.table.load();
         let mounted = table.mounted.find(path).map(|(_, router)| Found::Mounted(router.clone()));
         let suspended = || Some(Found::Suspended(table.suspended.find(path)?.0.clone()));
-        mounted.or_else(suspended)
+        mounted.or_else(suspended).or_else(|| table.groups.find(method, uri, is_incomplete))
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Prefixes) -> T) -> T {
@@ -187,6 +200,15 @@ impl Routes {
         let outcome = change(&mut table);
         self.shared.table.store(Arc::new(table));
         outcome
+    }
+}
+
+/// Checks that a prefix is valid, and overlaps with no path of the server itself.
+fn check_prefix(prefix: &str) -> Result<(), MountError> {
+    table::check(prefix)?;
+    match RESERVED.into_iter().find(|reserved| table::overlap(reserved, prefix)) {
+        Some(by) => Err(MountError::Reserved { prefix: prefix.into(), by }),
+        None => Ok(()),
     }
 }
 
@@ -200,7 +222,10 @@ impl Generation {
     fn new(prefix: &Arc<str>, router: Router) -> Arc<Self> {
         // Nested in a router of its own, it keeps its own fallbacks, together with the layers that
         // guard them.
-        let router = Router::new().nest_service(prefix, router);
+        let router = match &**prefix {
+            "/" => router.with_state(()),
+            _ => Router::new().nest_service(prefix, router),
+        };
         Arc::new(Self { router, prefix: prefix.clone(), _dropped: watch::channel(()).0 })
     }
 

@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::unconstrained;
 use tokio::time::{interval, sleep, timeout};
 use umbel_derive::DebugAsDisplay;
 
@@ -29,8 +30,10 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// count as blocked.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An HTTP/1.1 server for [`Routes`], which can change while it runs. Dropping it closes all
+/// An HTTP server for [`Routes`], which can change while it runs. Dropping it closes all
 /// connections at once; [`HttpServer::shutdown`] lets requests complete first.
+///
+/// It serves HTTP/1.1 and, to clients that begin with it (prior knowledge), HTTP/2 on the same port.
 ///
 /// The server itself handles `/healthz` (200 while the process runs), `/readyz` (200, or 503 with
 /// the parts that are not ready) and `/metrics` (in Prometheus' text format). Errors are sent as a
@@ -145,8 +148,12 @@ impl HttpServerBuilder {
                 deadline: options.deadline,
                 is_shutting_down: AtomicBool::new(false),
             };
-            let context =
-                Arc::new(ServerContext { dispatch, options, interrupted: AtomicUsize::new(0) });
+            let context = Arc::new(ServerContext {
+                dispatch,
+                options,
+                interrupted: AtomicUsize::new(0),
+                running: AtomicUsize::new(0),
+            });
             for listener in listeners {
                 let acceptor = Acceptor {
                     listener,
@@ -191,7 +198,8 @@ impl HttpServer {
     }
 
     /// Makes `/readyz` respond with status 503 from now on. Requests are still served, and each
-    /// connection is closed after its next response.
+    /// connection with HTTP/1 is closed after its next response. The shutdown then waits half a second
+    /// for a last request on each idle connection.
     ///
     /// Behind a load balancer, call this some seconds before [`shutdown`](Self::shutdown); 5 s are
     /// usually enough. Otherwise requests fail that the load balancer sends before it notices the
@@ -209,13 +217,19 @@ impl HttpServer {
     ///
     /// Upgraded connections (WebSockets) are not closed: their handlers have to end them.
     pub async fn shutdown(self, within: Duration) -> usize {
-        self.stage.send_replace(Stage::Draining);
-        if timeout(within, self.stage.closed()).await.is_err() {
+        self.drain(within).await
+    }
+
+    /// Shuts the server down. This method may be cancelled, and called again.
+    #[doc(hidden)]
+    pub async fn drain(&self, within: Duration) -> usize {
+        self.stage.send_modify(|stage| *stage = Stage::Draining.max(*stage));
+        if within.is_zero() || timeout(within, self.stage.closed()).await.is_err() {
             // Each remaining connection sees this stage, and is dropped with its handler.
             self.stage.send_replace(Stage::Closing);
         }
         let is_blocked = timeout(CLOSE_TIMEOUT, self.stage.closed()).await.is_err();
-        let blocked = if is_blocked { self.stage.receiver_count() } else { 0 };
+        let blocked = if is_blocked { self.context.running.load(Ordering::SeqCst) } else { 0 };
         let interrupted = self.context.interrupted.load(Ordering::SeqCst) + blocked;
         tracing::info!(addresses = ?self.addresses, cut = interrupted, "http server stopped");
         interrupted
@@ -237,6 +251,10 @@ impl Acceptor {
             biased;
             _ = stage.wait_for(|stage| *stage != Stage::Serving) => {}
             () = self.accept() => {}
+        }
+        if *stage.borrow() == Stage::Draining {
+            // Closing the listener resets the connections in its backlog, so serve those first.
+            unconstrained(self.accept()).now_or_never();
         }
     }
 

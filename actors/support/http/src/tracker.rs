@@ -24,7 +24,7 @@ pub(crate) struct RequestTracker {
     pub(crate) status: Option<StatusCode>,
     phases: Arc<Phases>,
     /// Keeps the router in use until the response is finished.
-    _generation: Option<Arc<Generation>>,
+    generation: Option<Arc<Generation>>,
 }
 
 impl RequestTracker {
@@ -37,7 +37,7 @@ impl RequestTracker {
         phases.begin();
         in_progress(&prefix).increment(1.0);
         let begun = Instant::now();
-        Self { prefix, method, uri, begun, status: None, phases, _generation: generation }
+        Self { prefix, method, uri, begun, status: None, phases, generation }
     }
 
     /// Returns the method as a label. Clients can send any method, so only the known ones become
@@ -95,12 +95,22 @@ impl Drop for RequestTracker {
 pub(crate) struct TrackedBody {
     // Dropped first, because it may own parts of the router.
     body: Body,
-    _tracker: RequestTracker,
+    tracker: RequestTracker,
 }
 
 impl TrackedBody {
     pub(crate) fn new(body: Body, tracker: RequestTracker) -> Self {
-        Self { body, _tracker: tracker }
+        Self { body, tracker }
+    }
+
+    /// Returns the router that has answered.
+    pub(crate) fn generation(&self) -> Option<Arc<Generation>> {
+        self.tracker.generation.clone()
+    }
+
+    /// Discards the content.
+    pub(crate) fn clear(&mut self) {
+        self.body = Body::empty();
     }
 }
 

@@ -1,0 +1,192 @@
+//! The problems that the errors of calls become.
+//!
+//! There is no conversion from every `Error`, because it would conflict with those that programs
+//! write for their own types.
+
+use std::any::type_name;
+use std::error::Error as StdError;
+use std::fmt::Display;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use umbel_actors::methods::{DurableError, Error};
+use umbel_actors::supervision::__private::with_causes;
+use umbel_actors::{AskError, TellError};
+#[cfg(feature = "services")]
+use umbel_services::{CallError, Executed, Failure};
+
+use super::Problem;
+
+/// The paths of error types whose text was not written for clients. A method's error needs only
+/// `Display`, so its name is all that is known of it.
+const INTERNAL_TYPES: &[&str] = &[
+    "alloc::boxed::Box<dyn ",
+    "alloc::sync::Arc<",
+    "anyhow::",
+    "eyre::",
+    "reqwest::",
+    "serde_json::",
+    "sqlx_core::",
+    "core::io::",
+    "std::",
+    "tokio::",
+    "umbel_actors::",
+    "umbel_agents::",
+    "umbel_database::",
+    "umbel_durable::",
+    "umbel_ownership::",
+    "umbel_services::",
+];
+
+fn refused(why: impl Display) -> Problem {
+    tracing::info!(%why, "a request's call was refused");
+    Problem::new(StatusCode::CONFLICT).detail("the request was refused")
+}
+
+fn invalid(why: impl Display) -> Problem {
+    tracing::info!(%why, "a request's call has an invalid value");
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY)
+        .detail("a value of the request is invalid or too large")
+}
+
+fn not_executed(why: impl Display) -> Problem {
+    tracing::warn!(%why, "a request's call was not executed");
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE)
+        .detail("the operation was not executed: try again later")
+        .retry_after(Duration::from_secs(1))
+}
+
+fn unknown(why: impl Display) -> Problem {
+    tracing::warn!(%why, "a request's call has an unknown outcome");
+    Problem::new(StatusCode::GATEWAY_TIMEOUT)
+        .detail("whether the operation was executed is unknown")
+}
+
+fn internal(why: &dyn StdError) -> Problem {
+    Problem::internal(with_causes(why.to_string(), why.source()))
+}
+
+impl<E: Display + 'static> From<Error<E>> for Problem {
+    fn from(error: Error<E>) -> Self {
+        match error {
+            Error::Ask(why) => why.into(),
+            Error::Durable(why) => why.into(),
+            #[cfg(feature = "services")]
+            Error::Service(ref why) if let Some(why) = why.downcast_ref::<CallError>() => {
+                why.clone().into()
+            }
+            Error::Failed(ref why) => {
+                #[cfg(feature = "services")]
+                if let Some(failure) = (why as &dyn std::any::Any).downcast_ref::<Failure>() {
+                    return failure.clone().into();
+                }
+                match INTERNAL_TYPES.iter().any(|path| type_name::<E>().starts_with(path)) {
+                    true => internal(&error),
+                    false => refused(why).detail(why.to_string()),
+                }
+            }
+            _ if error.was_not_handled() => not_executed(error),
+            _ => unknown(error),
+        }
+    }
+}
+
+impl From<AskError> for Problem {
+    fn from(why: AskError) -> Self {
+        match why {
+            AskError::Unencodable(_) => invalid(why),
+            AskError::TimedOut(_) | AskError::LinkLost(_) | AskError::Dropped => unknown(why),
+            _ if why.was_not_handled() => not_executed(why),
+            _ => Self::internal(why),
+        }
+    }
+}
+
+impl<M> From<TellError<M>> for Problem {
+    fn from(why: TellError<M>) -> Self {
+        <Error>::from(why).into()
+    }
+}
+
+impl From<DurableError> for Problem {
+    fn from(why: DurableError) -> Self {
+        match why {
+            DurableError::Invalid(_) => invalid(why),
+            DurableError::IdReused => {
+                invalid(why).detail("the idempotency key was used for another request")
+            }
+            DurableError::Unavailable(_) | DurableError::Undecodable(_) => not_executed(why),
+            DurableError::Unknown(_) => unknown(why),
+            _ => Self::internal(why),
+        }
+    }
+}
+
+#[cfg(feature = "services")]
+impl From<CallError> for Problem {
+    fn from(why: CallError) -> Self {
+        match why {
+            CallError::Failed(failure) => failure.into(),
+            CallError::BadRequest { .. } => invalid(why),
+            CallError::Rejected { again_after: Some(wait), .. } => {
+                not_executed(why).retry_after(wait)
+            }
+            CallError::TimedOut { .. } | CallError::Lost { .. } => unknown(why),
+            _ if why.executed() == Executed::No => not_executed(why),
+            _ => Self::internal(why),
+        }
+    }
+}
+
+#[cfg(feature = "services")]
+impl From<Failure> for Problem {
+    fn from(why: Failure) -> Self {
+        match &why.code {
+            _ if why.is_transient => not_executed(why),
+            _ if why.is_unexpected() => Self::internal(why),
+            Some(code) if why.details::<serde::de::IgnoredAny>().is_none() => {
+                refused(&why).detail(&why.message).with("code", code.as_str().into())
+            }
+            // Without a code, the text may be that of an inner call which `?` has passed on.
+            _ => refused(why),
+        }
+    }
+}
+
+/// Returns the problem of a call's error if `why` is one, and otherwise status 500.
+fn of_any(why: &(dyn StdError + 'static)) -> Problem {
+    fn of<E>(why: &(dyn StdError + 'static)) -> Option<Problem>
+    where
+        E: StdError + Clone + Into<Problem> + 'static,
+    {
+        why.downcast_ref::<E>().cloned().map(Into::into)
+    }
+    let known = [
+        of::<Error>,
+        of::<AskError>,
+        of::<DurableError>,
+        #[cfg(feature = "services")]
+        of::<CallError>,
+        #[cfg(feature = "services")]
+        of::<Error<Failure>>,
+    ];
+    known.iter().find_map(|of| of(why)).unwrap_or_else(|| internal(why))
+}
+
+impl From<Box<dyn StdError + Send + Sync>> for Problem {
+    fn from(why: Box<dyn StdError + Send + Sync>) -> Self {
+        of_any(&*why)
+    }
+}
+
+impl From<Box<dyn StdError>> for Problem {
+    fn from(why: Box<dyn StdError>) -> Self {
+        of_any(&*why)
+    }
+}
+
+impl From<anyhow::Error> for Problem {
+    fn from(why: anyhow::Error) -> Self {
+        of_any(&*why)
+    }
+}

@@ -1,0 +1,223 @@
+//! Routers whose prefixes may overlap, as long as their routes differ.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::{Method, Uri};
+
+use super::index::{Index, has_fallback};
+use super::table::{PREFIX_BYTES_MAX, ROUTES_MAX, overlap};
+use super::{Found, Generation, MountError, RESERVED, Retired, Routes, check_prefix};
+
+const ROOT: &str = "/";
+
+/// The routers of one module, which are replaced together. Dropping it unmounts them.
+#[derive(Debug)]
+pub struct Group {
+    routes: Routes,
+    name: Arc<str>,
+}
+
+impl Group {
+    /// Creates a group without routers. A table must not have two groups with one name.
+    pub fn new(routes: &Routes, name: &str) -> Self {
+        Self { routes: routes.clone(), name: name.into() }
+    }
+
+    /// Returns whether a router has a route or a fallback.
+    pub fn is_needed(router: &Router) -> bool {
+        router.has_routes() || has_fallback(router)
+    }
+
+    /// Replaces all routers in one step. Each new one comes with its prefix.
+    ///
+    /// # Errors
+    /// Returns an error if a prefix is invalid or a route is taken. The table is then unchanged.
+    pub fn replace(&self, routers: &[(String, Router)]) -> Result<Vec<Retired>, MountError> {
+        self.routes
+            .change(|table| {
+                let mut groups = table.groups.clone();
+                let old = groups.remove(|entry| entry.group == self.name);
+                for (prefix, router) in routers {
+                    if old.iter().all(|entry| *entry.prefix != **prefix) {
+                        // The group takes the place of those that were suspended here.
+                        groups.remove(|it| it.generation.is_none() && overlap(&it.prefix, prefix));
+                    }
+                    groups.insert(&self.name, prefix, router)?;
+                }
+                groups.update_index();
+                table.groups = groups;
+                Ok(old)
+            })
+            .map(|old| old.into_iter().filter_map(|it| Some(it.generation?.retired())).collect())
+    }
+
+    /// Unmounts the routers. Their paths get status 503 until other routers take their place.
+    pub fn suspend(self) -> Vec<Retired> {
+        let old: Vec<_> = self.routes.change(|table| {
+            let entries = table.groups.entries.values_mut().flatten();
+            entries
+                .filter(|it| it.group == self.name)
+                .filter_map(|it| it.generation.take())
+                .collect()
+        });
+        old.into_iter().map(Generation::retired).collect()
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        // The routers are returned, so that they are dropped outside the table's lock.
+        self.routes.change(|table| {
+            let old = table.groups.remove(|it| it.group == self.name && it.generation.is_some());
+            table.groups.update_index();
+            old
+        });
+    }
+}
+
+/// The routers of all groups. No two of them conflict.
+#[derive(Clone, Default)]
+pub(super) struct Groups {
+    entries: BTreeMap<Arc<str>, Vec<Entry>>,
+    /// The routes of all entries. Empty if no prefixes overlap.
+    index: Index,
+    /// Number of entries so far.
+    inserted: u64,
+}
+
+#[derive(Clone)]
+struct Entry {
+    number: u64,
+    group: Arc<str>,
+    prefix: Arc<str>,
+    index: Index,
+    has_fallback: bool,
+    /// `None` if the group is suspended.
+    generation: Option<Arc<Generation>>,
+}
+
+impl Groups {
+    /// Returns the router that has a route for the request, or else the one with the longest prefix.
+    pub(super) fn find(&self, method: &Method, uri: &Uri, is_incomplete: bool) -> Option<Found> {
+        let path = uri.path();
+        let mut above = self.above(path);
+        let first = above.next()?;
+        let index = match above.next() {
+            None if first.generation.is_some() && !is_incomplete => return Some(first.found()),
+            None => &first.index,
+            Some(_) => &self.index,
+        };
+        let routed = |uri| {
+            let number = index.find(method, uri)?.number;
+            self.above(path).find(|entry| entry.number == number)
+        };
+        // A router gets its prefix as `/`, with or without a slash at the end.
+        let at_prefix = path.strip_suffix('/').filter(|it| *it != ROOT).and_then(|prefix| {
+            self.entries.get(prefix)?;
+            routed(prefix.parse().ok()?).filter(|entry| *entry.prefix == *prefix)
+        });
+        if let Some(entry) = at_prefix.or_else(|| routed(uri.clone())) {
+            return Some(entry.found());
+        }
+        let nearest = self.above(path).max_by_key(|entry| {
+            (entry.prefix.len(), entry.has_fallback, entry.generation.is_some(), &entry.group)
+        })?;
+        let is_suspended_root = nearest.generation.is_none() && *nearest.prefix == *ROOT;
+        (nearest.has_fallback || !(is_incomplete || is_suspended_root)).then(|| nearest.found())
+    }
+
+    /// Returns the entries whose prefix is `path` or above it.
+    fn above<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a Entry> {
+        let ends = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
+        let ends = ends.filter(|end| *end > ROOT.len()).take_while(|end| *end <= PREFIX_BYTES_MAX);
+        let prefixes = ends.map(|end| &path[..end]).chain([ROOT]);
+        prefixes.filter_map(|prefix| self.entries.get(prefix)).flatten()
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.values().flatten()
+    }
+
+    fn insert(
+        &mut self,
+        group: &Arc<str>,
+        prefix: &str,
+        router: &Router,
+    ) -> Result<(), MountError> {
+        self.inserted += 1;
+        let new = Entry::new(self.inserted, group, prefix, router)?;
+        let is_full = self.all().count() >= ROUTES_MAX;
+        self.remove(|old| old.generation.is_none() && (is_full || new.check(old).is_err()));
+        if self.all().count() >= ROUTES_MAX {
+            return Err(MountError::Full { prefix: prefix.into() });
+        }
+        self.all().try_for_each(|other| new.check(other))?;
+        self.entries.entry(new.prefix.clone()).or_default().push(new);
+        Ok(())
+    }
+
+    fn remove(&mut self, is_removed: impl Fn(&Entry) -> bool) -> Vec<Entry> {
+        let mut removed = Vec::new();
+        self.entries.retain(|_, entries| {
+            removed.extend(entries.extract_if(.., |entry| is_removed(entry)));
+            !entries.is_empty()
+        });
+        removed
+    }
+
+    fn update_index(&mut self) {
+        let mut index = Index::default();
+        if self.entries.keys().any(|prefix| self.above(prefix).count() > 1) {
+            for entry in self.all() {
+                index = index.merge(&entry.index).expect("`insert` has checked each pair");
+            }
+        }
+        self.index = index;
+    }
+}
+
+impl Entry {
+    fn new(
+        number: u64,
+        group: &Arc<str>,
+        prefix: &str,
+        router: &Router,
+    ) -> Result<Self, MountError> {
+        if prefix != ROOT {
+            check_prefix(prefix)?;
+        }
+        let index = Index::new(number, prefix, router);
+        for by in RESERVED {
+            let pattern = index.find(&Method::GET, Uri::from_static(by)).and_then(|it| it.pattern);
+            if pattern.is_some_and(|pattern| pattern.as_str() == by) {
+                return Err(MountError::Reserved { prefix: by.into(), by });
+            }
+        }
+        let prefix = prefix.into();
+        let generation = Some(Generation::new(&prefix, router.clone()));
+        let has_fallback = has_fallback(router);
+        Ok(Self { number, group: group.clone(), prefix, index, has_fallback, generation })
+    }
+
+    /// Returns an error if both entries claim the same requests.
+    fn check(&self, other: &Self) -> Result<(), MountError> {
+        let conflict = |why| MountError::Conflict { module: (*other.group).into(), why };
+        let (own, others) = (&*self.prefix, &*other.prefix);
+        if own == others && self.has_fallback && other.has_fallback {
+            return Err(conflict(format!("both have a fallback at {own}")));
+        }
+        if own == ROOT || others == ROOT || overlap(own, others) {
+            other.index.clone().merge(&self.index).map_err(conflict)?;
+        }
+        Ok(())
+    }
+
+    fn found(&self) -> Found {
+        match &self.generation {
+            Some(generation) => Found::Mounted(generation.clone()),
+            None => Found::Suspended(self.prefix.clone()),
+        }
+    }
+}
