@@ -144,6 +144,7 @@ pub mod __private {
     pub use crate::owner::{Account, Owner};
     pub use crate::runtimes::{RuntimeThread, Runtimes, run_on};
     pub use crate::simulation::Simulation;
+    pub use crate::topics::Tap;
 
     pub mod fuzzing {
         pub use crate::fuzzing::*;

@@ -13,6 +13,7 @@ mod outgoing;
 mod sink;
 mod stalls;
 mod subscription;
+mod tap;
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -47,6 +48,7 @@ use self::stalls::Patience;
 pub(crate) use self::stalls::{Pace, Stalls};
 use self::subscription::InterestGuard;
 pub use self::subscription::{ClusterForwarding, ClusterSubscription};
+pub use self::tap::Tap;
 use crate::context::NodeContext;
 use crate::node::Node;
 
@@ -250,6 +252,7 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         let Receivers { compatible, incompatible } =
             context.interests.address(topic, schema, encode)?;
         let published = Published {
+            subscribers_here: self.sink.call_listeners(None, message),
             nodes: compatible.len(),
             nodes_with_other_messages: incompatible.len(),
             nodes_not_linked: context.members_not_linked(),
@@ -266,13 +269,14 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
 
     fn conclude(&self, planned: Published, here: Delivered, nodes_lost: usize) -> Published {
         let nodes = planned.nodes - nodes_lost;
+        let subscribers_here = planned.subscribers_here + here.subscribers;
         if nodes_lost > 0 {
             self.sink.here.count_lost(nodes_lost as u64);
-        } else if here.subscribers + nodes == 0 {
+        } else if subscribers_here + nodes == 0 {
             self.sink.warn_of_system_topic();
         }
         Published {
-            subscribers_here: here.subscribers,
+            subscribers_here,
             subscribers_lost_here: here.subscribers_lost,
             nodes,
             nodes_lost,

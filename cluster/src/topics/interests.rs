@@ -207,6 +207,14 @@ impl Interests {
         self.chores.notify_one();
     }
 
+    pub(super) fn subscribed_nodes(&self, topic: &Topic, schema: u32) -> Vec<NodeName> {
+        self.state.lock().audience.nodes(topic, Some(schema)).cloned().collect()
+    }
+
+    pub(super) fn is_subscribed_here(&self, topic: &str) -> bool {
+        self.state.lock().own.by_name.get(topic).is_some_and(|it| it.subscribers > 0)
+    }
+
     pub(super) fn pace(&self, node: &NodeName, topic: &Topic) -> Option<Pace> {
         self.state.lock().audience.pace(node, topic)
     }

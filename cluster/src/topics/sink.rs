@@ -1,11 +1,11 @@
 //! Delivery of other nodes' publications to subscribers on this node.
 
 use std::any::Any;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 use umbel_actors::__private::inspect::{AnyTopic, TopicReading};
 use umbel_actors::__private::owned::Locator;
@@ -53,6 +53,27 @@ pub(super) struct TypedSink<T: RemoteMessage + Clone> {
     pub(super) waiting: Arc<()>,
     /// True if it was logged that the system has a topic of the same name.
     pub(super) has_warned: AtomicBool,
+    pub(super) listeners: RwLock<Vec<Arc<Listener<T>>>>,
+    /// The value that the topic's handles share.
+    pub(super) shared: Mutex<Weak<dyn Any + Send + Sync>>,
+}
+
+/// The function of a tap.
+pub(super) struct Listener<T> {
+    receive: Box<Receive<T>>,
+    is_withdrawn: AtomicBool,
+}
+
+type Receive<T> = dyn Fn(Option<&Arc<str>>, &T) + Send + Sync;
+
+impl<T> Listener<T> {
+    pub(super) fn new(receive: impl Fn(Option<&Arc<str>>, &T) + Send + Sync + 'static) -> Self {
+        Self { receive: Box::new(receive), is_withdrawn: AtomicBool::new(false) }
+    }
+
+    pub(super) fn withdraw(&self) {
+        self.is_withdrawn.store(true, Ordering::Relaxed);
+    }
 }
 
 impl<T: RemoteMessage + Clone> TypedSink<T> {
@@ -69,6 +90,8 @@ impl<T: RemoteMessage + Clone> TypedSink<T> {
             gaps: Mutex::default(),
             waiting: Arc::default(),
             has_warned: AtomicBool::default(),
+            listeners: RwLock::default(),
+            shared: Mutex::new(Weak::<()>::new()),
         };
         sink.warn_of_system_topic();
         sink
@@ -85,6 +108,20 @@ impl<T: RemoteMessage + Clone> TypedSink<T> {
                  use the node's topic on both sides",
             );
         }
+    }
+
+    /// Passes a message of this node, or `from` another one, to the taps. Returns their number.
+    pub(super) fn call_listeners(&self, from: Option<&Arc<str>>, message: &T) -> usize {
+        let listeners = self.listeners.read();
+        for listener in listeners.iter() {
+            let is_for_others = from.is_some()
+                && listener.is_withdrawn.load(Ordering::Relaxed)
+                && self.context.interests.is_subscribed_here(self.here.name());
+            if !is_for_others {
+                (listener.receive)(from, message);
+            }
+        }
+        listeners.len()
     }
 
     /// Returns the position of the next publication.
@@ -137,6 +174,7 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
         // Catch a panic of the user's `Deserialize`: it must not end the lane.
         match std::panic::catch_unwind(std::panic::AssertUnwindSafe(decode)) {
             Ok(Ok(message)) => {
+                self.call_listeners(Some(from), &message);
                 let may_be_held = Arc::strong_count(&self.waiting) > 1;
                 let charge =
                     if may_be_held { self.context.held_credit.track(from, charge) } else { charge };
@@ -169,7 +207,9 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
     }
 
     fn read(&self) -> TopicReading {
-        self.here.read()
+        let mut reading = self.here.read();
+        reading.subscribers += self.listeners.read().len() as u64;
+        reading
     }
 
     fn as_any(self: Arc<Self>) -> Arc<dyn std::any::Any + Send + Sync> {

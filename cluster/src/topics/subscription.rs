@@ -50,7 +50,7 @@ impl InterestGuard {
         Ok(Self { context, topic, sink, missed_before, seen, watches: OnceLock::new(), waiting })
     }
 
-    fn missed(&self) -> u64 {
+    pub(super) fn missed(&self) -> u64 {
         self.sink.gaps().lock().missed().saturating_sub(self.missed_before)
     }
 
