@@ -7,6 +7,7 @@ use crate::durable::Durable;
 use crate::durable::state::decode_state;
 use crate::json::{self, StateType};
 use crate::store::{Listing, StoreError};
+use crate::trace::untraced;
 
 const PAGE: usize = 1000;
 
@@ -57,7 +58,7 @@ impl<A: Durable> Actors<A> {
             listing.after = Some(last.place());
             for it in page {
                 checked.messages += 1;
-                let why = json::decode_message::<A::Message>(&it.mail.message).err();
+                let why = json::decode_message::<A::Message>(untraced(&it.mail.message)).err();
                 checked.add(&it.mail.key, "message", why);
             }
         }

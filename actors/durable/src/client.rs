@@ -20,6 +20,7 @@ use crate::probe::{Safeguard, Step};
 use crate::request::{ACTOR_IS_FULL, Caller, NODE_IS_FULL, Outcome, Request, Scope, margin};
 use crate::shared::Shared;
 use crate::store::shard_of;
+use crate::trace;
 
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(5), Duration::from_millis(250));
 
@@ -54,6 +55,7 @@ impl Client {
         within: Duration,
     ) -> Result<Arc<str>, DurableError> {
         let mut request = self.request(draft).map_err(Invalid)?;
+        trace::attach(&mut request.message, self.shared.system.traces());
         let last_tells = &self.inbox.last_tells;
         let flow = last_tells.flow(&request);
         let (mut within, until) = (within.min(FAR_OFF), after(within));
@@ -130,6 +132,15 @@ impl Client {
                 {
                     return Err(DurableError::IdReused);
                 }
+            }
+            if tries >= TRIES_BEFORE_JOIN
+                && !is_in_doubt
+                && !request.is_tell
+                && matches!(outcome, Outcome::Later(_))
+                && self.shared.cluster.is_none()
+                && self.inbox.is_unloaded()
+            {
+                return Err(Unavailable(format!("the module of `{}` is not loaded", self.kind)));
             }
             let (why, repeats) = match outcome {
                 Outcome::Answered(answer) => return Ok(answer),

@@ -9,6 +9,7 @@ use crate::json::unmarked;
 use crate::limits::{duration, millis};
 use crate::shared::Shared;
 use crate::store::{Listing, Place, StoreError, Stored, Waiting, Which, shards};
+use crate::trace::untraced;
 
 /// Maximum number of dead letters on a page.
 const PAGE: usize = 100;
@@ -87,7 +88,7 @@ fn dead_letter(waiting: Waiting) -> DeadLetter {
     DeadLetter {
         id: mail.id,
         key: mail.key,
-        message: unmarked(&mail.message).into(),
+        message: unmarked(untraced(&mail.message)).into(),
         name: mail.name,
         sent: UNIX_EPOCH + duration(mail.sent),
         attempts: mail.attempts,

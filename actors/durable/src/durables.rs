@@ -1,27 +1,19 @@
 //! The start of durable actors on a system or on a node.
 
-use std::any::TypeId;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::Mutex;
-use umbel_actors::{Shutdown, Strategy, Supervisor};
 
 use crate::actors::Actors;
 use crate::client::Client;
 use crate::durable::Durable;
-use crate::engine::Profile;
 use crate::home::{Home, StartError};
-use crate::host::{Host, Inboxes};
-use crate::limits::KIND_BYTES_MAX;
-use crate::options::{Failover, Options};
-use crate::runner::{self, Runner};
+use crate::kinds::{Kind, Kinds, OwnedKind};
+use crate::options::Options;
 use crate::shared::Shared;
 use crate::store::Store;
 use crate::survey;
-use crate::worker::Parts;
 
 /// The durable actors of a program, on one store. Cheap to clone. They run until the system stops.
 ///
@@ -55,18 +47,7 @@ use crate::worker::Parts;
 #[derive(Clone)]
 pub struct Durables {
     shared: Arc<Shared>,
-    /// The type and the failover of each kind that runs on this node.
-    running: Arc<Mutex<BTreeMap<&'static str, (TypeId, Failover)>>>,
-    inboxes: Inboxes,
-}
-
-/// The facts about a type of durable actors.
-struct Kind {
-    name: &'static str,
-    of: TypeId,
-    format: u32,
-    is_pure: bool,
-    runner: Runner,
+    kinds: Arc<Kinds>,
 }
 
 impl Durables {
@@ -81,9 +62,12 @@ impl Durables {
     ) -> Result<Self, StartError> {
         let (system, deployment, cluster) = home.parts();
         store.attach(deployment).map_err(StartError::Store)?;
+        if let Some(traces) = system.traces() {
+            store.set_traces(traces);
+        }
         let shared = Arc::new(Shared::new(system, Arc::new(store), cluster));
         survey::start(&shared);
-        Ok(Self { shared, running: Arc::default(), inboxes: Arc::default() })
+        Ok(Self { kinds: Kinds::new(shared.clone()).into(), shared })
     }
 
     /// Runs the actors of a kind here, with the default [`Options`], and returns them. From now on their
@@ -92,22 +76,17 @@ impl Durables {
     /// # Errors
     /// Returns a [`StartError`].
     pub async fn run<A: Durable>(&self) -> Result<Actors<A>, StartError> {
-        self.run_with(Options::new()).await
+        self.host(Kind::new::<A>(A::KIND), None).await?;
+        Ok(self.actors())
     }
 
-    /// Runs a kind as [`Durables::run`] does, with options. A second call keeps the first options.
+    /// Runs a kind as [`Durables::run`] does, with options. A second call keeps the first options, and logs a
+    /// warning if its own differ.
     ///
     /// # Errors
     /// Returns a [`StartError`].
     pub async fn run_with<A: Durable>(&self, options: Options) -> Result<Actors<A>, StartError> {
-        let kind = Kind {
-            name: A::KIND,
-            of: TypeId::of::<A>(),
-            format: A::FORMAT,
-            is_pure: A::PURE,
-            runner: runner::attempt::<A>,
-        };
-        self.host(kind, options).await?;
+        self.host(Kind::new::<A>(A::KIND), Some(options)).await?;
         Ok(self.actors())
     }
 
@@ -119,64 +98,23 @@ impl Durables {
         Actors::new(client)
     }
 
-    /// Starts a kind. The future is boxed here, so that a program does not compile it again.
-    #[inline(never)]
-    fn host(&self, kind: Kind, options: Options) -> BoxFuture<'_, Result<(), StartError>> {
-        Box::pin(self.start_worker(kind, options))
+    /// Returns the actors of a type under the name `kind`, for one instance of a module. They do not run yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn owned<A: Durable>(&self, kind: &'static str, options: Options) -> OwnedKind {
+        OwnedKind::new(self.kinds.clone(), Kind::new::<A>(kind), options)
     }
 
-    async fn start_worker(&self, kind: Kind, options: Options) -> Result<(), StartError> {
-        let Kind { name: kind, of, format, is_pure, runner } = kind;
-        let (inbox, system) = (self.shared.inbox(kind), &self.shared.system);
-        let usual = if is_pure { Failover::OnEvidence } else { Failover::AfterLease };
-        let mut failover = options.failover.unwrap_or(usual);
-        let shares_shards = self.shared.cluster.is_some();
-        let profile =
-            Profile { kind, is_pure, shares_shards, options, probe: self.shared.probe.clone() };
-        let parts =
-            Parts { failover, inbox: inbox.clone(), shared: self.shared.clone(), profile, runner };
-        let invalid = |why| StartError::Invalid { kind, why };
-        let not_started = |why: String| StartError::NotStarted { kind, why };
-        if !(1..=i32::MAX.cast_unsigned()).contains(&format) {
-            return Err(invalid("`FORMAT` must be from 1 to 2^31 - 1"));
-        }
-        if !(1..=KIND_BYTES_MAX).contains(&kind.len()) || kind.contains(char::is_control) {
-            return Err(invalid("the name of a kind has 1 to 100 bytes, and no control character"));
-        }
-        if kind.starts_with("$umbel/") {
-            return Err(invalid("names that begin with `$umbel/` are reserved"));
-        }
-        parts.profile.options.check().map_err(invalid)?;
-        if parts.profile.options.needs_queues() && self.shared.store.queues().is_none() {
-            return Err(invalid(
-                "`in_order` and `rate` need `MemoryStore`, or a `SqlStore` whose migration has finished",
-            ));
-        }
-        let mut running = self.running.lock().await;
-        match running.get(kind) {
-            Some((known, _)) if *known != of => {
-                return Err(invalid("another type has the same name"));
-            }
-            Some((_, first)) => failover = *first,
-            None => {
-                self.shared.health.declare(kind, parts.profile.options.turn_within);
-                let name = format!("durable/{kind}");
-                let all = self.inboxes.clone();
-                let make = move || Host::new(parts.clone(), all.clone());
-                // The host limits its own time, by the deadline of the shutdown.
-                let host =
-                    system.supervised(format!("{name}/worker"), make).shutdown(Shutdown::Infinity);
-                let tree = Supervisor::new(name, Strategy::OneForOne).child(host);
-                system.supervise(tree).await.map_err(|why| not_started(why.to_string()))?;
-                self.inboxes.lock().push(inbox.clone());
-                running.insert(kind, (of, failover));
-            }
-        }
-        drop(running);
-        match &self.shared.cluster {
-            Some(cluster) => cluster.host(kind, inbox, self.shared.store.clone(), failover).await,
-            None => Ok(()),
-        }
+    /// Notifies the holder of a shard that it has new mail.
+    #[doc(hidden)]
+    pub fn hint(&self, kind: &'static str, shard: u8) {
+        self.shared.hint(kind, shard);
+    }
+
+    /// Starts a kind. The future is boxed here, so that a program does not compile it again.
+    #[inline(never)]
+    fn host(&self, kind: Kind, options: Option<Options>) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(self.kinds.run(kind, options))
     }
 }
 

@@ -8,6 +8,7 @@ mod attempts;
 mod batch;
 mod cache;
 mod calls;
+mod control;
 mod ending;
 mod erasure;
 mod locks;
@@ -19,7 +20,7 @@ mod shard;
 mod suspects;
 mod turns;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,14 +59,14 @@ pub(crate) struct Now {
     pub(crate) wall: i64,
 }
 
-/// The facts about a kind that never change on a node.
+/// The facts about a kind on a node. Only the options can change.
 #[derive(Clone)]
 pub(crate) struct Profile {
     pub(crate) kind: &'static str,
     pub(crate) is_pure: bool,
     /// True on a cluster, which may have granted a shard of this node to another one.
     pub(crate) shares_shards: bool,
-    pub(crate) options: Options,
+    pub(crate) options: Arc<Options>,
     pub(crate) probe: Option<Arc<dyn Probe>>,
 }
 
@@ -130,6 +131,8 @@ pub(crate) struct Engine {
     /// The number of tells that this holder has stored.
     told: u64,
     running: usize,
+    /// For each job that ran at the last change of the options, whether it began as a last attempt.
+    last_attempts: BTreeMap<u64, bool>,
     /// The turns that have ended and are in no call yet, in order.
     pending: VecDeque<Done>,
     pending_bytes: usize,
@@ -174,7 +177,7 @@ impl Engine {
             taken: Recent::default(),
             told: 0,
             running: 0,
-
+            last_attempts: BTreeMap::new(),
             pending: VecDeque::new(),
             pending_bytes: 0,
             flight: Flight::new(),

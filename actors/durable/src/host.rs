@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use tokio::time::{sleep, timeout_at};
 use umbel_actors::__private::after;
 use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 
-use crate::inbox::{Inbox, Tenure};
+use crate::inbox::Tenure;
 use crate::limits::millis;
+use crate::stage::Inboxes;
 use crate::store::{Sweep, shards};
 use crate::worker::{Parts, work};
 
@@ -24,12 +24,11 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two deletions while rows are left.
 const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 
-/// The inboxes of all kinds that run on one store in a system.
-pub(crate) type Inboxes = Arc<Mutex<Vec<Arc<Inbox>>>>;
+pub(crate) const CANCELLED: &str = "turns were cancelled, because they did not end in time";
 
 pub(crate) struct Host {
     parts: Parts,
-    all: Inboxes,
+    all: Arc<Inboxes>,
     /// All shards, if there is no cluster.
     tenures: Vec<Tenure>,
     task: Option<tokio_util::task::AbortOnDropHandle<Infallible>>,
@@ -40,7 +39,7 @@ pub(crate) struct Host {
 pub(crate) struct Crashed;
 
 impl Host {
-    pub(crate) fn new(parts: Parts, all: Inboxes) -> Self {
+    pub(crate) fn new(parts: Parts, all: Arc<Inboxes>) -> Self {
         Self { parts, all, tenures: Vec::new(), task: None }
     }
 }
@@ -78,12 +77,11 @@ impl Actor for Host {
         let end = shared.system.jobs_end();
         if let Some(end) = end {
             // The kinds stop one after the other, and a job may call any of them.
-            let drains: Vec<_> = self.all.lock().iter().map(|it| it.drain()).collect();
-            let _ = timeout_at(end, join_all(drains)).await;
+            let _ = timeout_at(end, self.all.drain()).await;
         }
         let until = end.unwrap_or_else(|| after(STOP_WITHIN));
         if join_all(shards().map(|shard| inbox.release(shard, until))).await.contains(&false) {
-            return Err("turns were cancelled, because they did not end in time".into());
+            return Err(CANCELLED.into());
         }
         Ok(())
     }
@@ -96,13 +94,13 @@ impl Drop for Host {
 }
 
 /// Deletes the expired rows of the kind, while this node has its first shard.
-async fn sweep(Parts { shared, inbox, profile, .. }: &Parts) -> Infallible {
+async fn sweep(Parts { shared, inbox, kind, options, .. }: &Parts) -> Infallible {
     let mut has_more = false;
     loop {
         sleep(if has_more { SWEEP_PAUSE } else { SWEEP_INTERVAL }).await;
         let now = millis(shared.system.clock().now());
-        let events_before = profile.options.keep_events.map(|time| now - millis(time));
-        let sweep = Sweep { kind: profile.kind, now, events_before };
+        let events_before = options.lock().keep_events.map(|time| now - millis(time));
+        let sweep = Sweep { kind, now, events_before };
         // The worker reports an outage, and the next sweep catches up.
         has_more = inbox.holds(0) && shared.store.sweep(&sweep).await.unwrap_or(false);
     }

@@ -35,6 +35,10 @@ struct Content {
     /// The leases of the last grant of each shard, on a cluster.
     leases: [Option<[Arc<Lease>; 2]>; SHARDS],
     has_worker: bool,
+    /// True from the unload of the kind's module until the next worker starts.
+    is_unloaded: bool,
+    /// For each [`Suspension`], whether it applies.
+    suspensions: [bool; 2],
 }
 
 pub(crate) enum Input {
@@ -42,6 +46,26 @@ pub(crate) enum Input {
     Grant(u8),
     Notice(Notice),
     Revoke(u8),
+    Control(Control),
+}
+
+/// A reason why this node starts no stored mail of a kind, unless an ask must follow it.
+#[derive(Clone, Copy)]
+pub(crate) enum Suspension {
+    /// The module of the kind does not serve.
+    Owner,
+    /// The process or its runtime ends.
+    End,
+}
+
+/// An input from the kind's module, or from the end of the process.
+pub(crate) enum Control {
+    /// The options or the suspensions may have changed.
+    Refresh,
+    AwaitJobs(oneshot::Sender<()>),
+    AwaitEarlier(oneshot::Sender<()>),
+    CountJobs(oneshot::Sender<usize>),
+    CancelJobs(oneshot::Sender<usize>),
 }
 
 /// The announcement of an orderly end.
@@ -68,6 +92,8 @@ impl Inbox {
             granted: 0,
             leases: [const { None }; SHARDS],
             has_worker: false,
+            is_unloaded: false,
+            suspensions: [false; 2],
         };
         Self {
             content: Mutex::new(content),
@@ -118,6 +144,7 @@ impl Inbox {
     pub(crate) fn open(&self) {
         let mut content = self.content.lock();
         content.has_worker = true;
+        content.is_unloaded = false;
         let granted = shards().filter(|it| content.grants[usize::from(*it)].is_some());
         content.inputs = granted.map(Input::Grant).collect();
     }
@@ -159,6 +186,59 @@ impl Inbox {
         let has_finished = released.await.unwrap_or(true);
         self.revoke(shard, number);
         has_finished
+    }
+
+    pub(crate) fn suspend(&self, why: Suspension) {
+        let mut content = self.content.lock();
+        content.suspensions[why as usize] = true;
+        self.push(&mut content, Input::Control(Control::Refresh));
+    }
+
+    /// Ends a suspension. The worker also reads its options again, before any later request.
+    pub(crate) fn resume(&self, why: Suspension) {
+        let mut content = self.content.lock();
+        content.suspensions[why as usize] = false;
+        self.push(&mut content, Input::Control(Control::Refresh));
+    }
+
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.content.lock().suspensions.contains(&true)
+    }
+
+    /// Notes that no worker follows the one that has stopped.
+    pub(crate) fn unload(&self) {
+        self.content.lock().is_unloaded = true;
+    }
+
+    pub(crate) fn is_unloaded(&self) -> bool {
+        self.content.lock().is_unloaded
+    }
+
+    /// Waits until no job runs or waits for its commit.
+    pub(crate) async fn jobs_ended(&self) {
+        self.ask(Control::AwaitJobs).await;
+    }
+
+    /// Waits for the turns that began before the last change of the options.
+    pub(crate) async fn earlier_turns_ended(&self) {
+        self.ask(Control::AwaitEarlier).await;
+    }
+
+    /// Returns the number of jobs that are not committed.
+    pub(crate) async fn count_jobs(&self) -> usize {
+        self.ask(Control::CountJobs).await
+    }
+
+    /// Returns that number, and cancels the jobs that run.
+    pub(crate) async fn cancel_jobs(&self) -> usize {
+        self.ask(Control::CancelJobs).await
+    }
+
+    /// Returns the worker's answer, or the default if the sender is dropped.
+    async fn ask<T: Default>(&self, control: fn(oneshot::Sender<T>) -> Control) -> T {
+        let (sender, answer) = oneshot::channel();
+        self.push(&mut self.content.lock(), Input::Control(control(sender)));
+        answer.await.unwrap_or_default()
     }
 
     /// Ends a grant, unless a later one has replaced it.

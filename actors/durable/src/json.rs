@@ -109,9 +109,10 @@ fn depth(json: &str) -> usize {
 }
 
 /// Encodes a message, and checks that it can be read back.
-pub(crate) fn encode_message<T: Serialize + DeserializeOwned>(
-    message: &T,
-) -> Result<Arc<str>, String> {
+///
+/// # Errors
+/// Returns the reason why it cannot be stored.
+pub fn encode_message<T: Serialize + DeserializeOwned>(message: &T) -> Result<Arc<str>, String> {
     let json = encode("message", message)?;
     let is_buffered = read_back("message", &json, copy_message::<T>)?;
     Ok(marked_if(json, is_buffered))

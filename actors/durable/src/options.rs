@@ -128,6 +128,21 @@ impl Options {
         self
     }
 
+    /// Adds the resources of `other` whose types these options lack.
+    #[doc(hidden)]
+    pub fn or_resources_of(mut self, other: &Self) -> Self {
+        for (of, resource) in &other.resources {
+            self.resources.entry(*of).or_insert_with(|| resource.clone());
+        }
+        self
+    }
+
+    /// Returns whether both have equal values, and share their resources.
+    pub(crate) fn equals(&self, other: &Self) -> bool {
+        let mut resources = self.resources.values().zip(other.resources.values());
+        format!("{self:?}") == format!("{other:?}") && resources.all(|(a, b)| Arc::ptr_eq(a, b))
+    }
+
     /// Returns whether an option works only with the queues of a store.
     pub(crate) fn needs_queues(&self) -> bool {
         self.in_order || self.rate.is_some()

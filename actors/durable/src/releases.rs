@@ -26,7 +26,7 @@ const COMMIT_WITHIN: Duration = Duration::from_secs(4);
 /// The releases in progress in one worker.
 pub(crate) struct Releases {
     is_pure: bool,
-    turn_within: Duration,
+    pub(crate) turn_within: Duration,
     shards: BTreeMap<u8, Release>,
     /// True once no shard starts further jobs.
     is_draining: bool,

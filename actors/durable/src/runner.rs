@@ -21,6 +21,7 @@ use crate::durable::turn::{Record, Setting, Turn};
 use crate::engine::{Change, Ending, Start};
 use crate::json::{self, Unknown};
 use crate::limits::reason;
+use crate::trace::{self, untraced};
 use crate::variants;
 
 /// The share of the reading turns whose state is compared, which takes two encodings. No type shows whether
@@ -42,20 +43,35 @@ struct Timer<'a> {
 /// Creates a turn of `A`.
 pub(crate) fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Attempt {
     Attempt(Box::pin(async move {
-        let span = span(A::KIND, &start);
         let _timer = Timer { seconds: &setting.turn_seconds, began: Instant::now() };
-        let label = || Label::new(&setting.system, A::KIND, variants::of::<A::Message>());
+        let label = || Label::new(&setting.system, setting.kind, variants::of::<A::Message>());
         let label = setting.label.get_or_init(label);
         let method = variants::position(label.methods(), &start.message);
+        let span = span(&setting, &start, label.methods().get(method).copied());
         label.run(method, pin!(run::<A>(setting.clone(), start))).instrument(span).await
     }))
 }
 
-fn span(kind: &str, start: &Start) -> Span {
-    tracing::debug_span!(
+/// Returns the span of a turn. It continues the trace of its message, and mail without one begins its own.
+fn span(setting: &Setting, start: &Start, method: Option<&str>) -> Span {
+    let Start { key, attempt, is_mail, .. } = start;
+    let kind = setting.kind;
+    let traced = setting.system.traces().map(|it| (it, trace::context_of(&start.message)));
+    let Some((traces, context)) = traced.filter(|(_, context)| *is_mail || context.is_some())
+    else {
+        return tracing::debug_span!(
+            target: "umbel::durable", parent: None, "turn", kind, key = &**key, attempt, is_stored = is_mail,
+        );
+    };
+    let span = tracing::info_span!(
         target: "umbel::durable", parent: None, "turn",
-        kind, key = &*start.key, attempt = start.attempt, is_stored = start.is_mail,
-    )
+        otel.name = %format_args!("turn {kind}.{}", method.unwrap_or("handle")),
+        kind, key = &**key, attempt, is_stored = is_mail, reminder = start.reminder.as_deref(),
+    );
+    if let Some(context) = context {
+        traces.go_on(&span, &context);
+    }
+    span
 }
 
 impl Drop for Timer<'_> {
@@ -65,7 +81,7 @@ impl Drop for Timer<'_> {
 }
 
 async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
-    let message = match json::decode_message(&start.message) {
+    let message = match json::decode_message(untraced(&start.message)) {
         Ok(message) => message,
         Err(why) => return Ending::Failed(Undecodable(reason(&why))),
     };
@@ -81,7 +97,10 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
     let answer = umbel_actors::__simulated!(
         About {
             stored: Some(turn.record.start.turn),
-            ..About::of::<A>(format!("{}/{:?}", A::KIND, turn.record.start.key), A::KIND)
+            ..About::of::<A>(
+                format!("{}/{:?}", turn.record.setting.kind, turn.record.start.key),
+                A::KIND
+            )
         },
         actor.handle(message, &mut turn),
     );

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use thiserror::Error;
+use umbel_actors::Traces;
 use umbel_derive::DebugAsDisplay;
 
 pub use self::commit::{Commit, Committed, Fence, Forgotten, NewReceipt};
@@ -117,6 +118,10 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     fn queues(&self) -> Option<&dyn queues::Queues> {
         None
     }
+
+    /// Takes the tracer of the system, for the mail that a program inserts through the store.
+    #[doc(hidden)]
+    fn set_traces(&self, _traces: &Arc<dyn Traces>) {}
 
     /// Returns the observer of a simulation.
     #[doc(hidden)]

@@ -1,6 +1,7 @@
 //! The shell of the engine: it runs the turns and the calls of the store.
 
 mod calls;
+mod control;
 mod slow;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -18,13 +20,14 @@ use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::TimeSlice;
 
 use self::calls::{perform, publish};
+use self::control::Waiters;
 use self::slow::{Rest, SlowTurns};
 use crate::durable::turn::Setting;
 use crate::engine::{Ending, Engine, Now, Output, Profile, Reply, Start};
 use crate::health::Reporter;
-use crate::inbox::{Inbox, Input};
+use crate::inbox::{Control, Inbox, Input};
 use crate::limits::millis;
-use crate::options::Failover;
+use crate::options::{Failover, Options};
 use crate::releases::{Releases, RunningTurn};
 use crate::runner::Runner;
 use crate::shared::Shared;
@@ -41,7 +44,10 @@ const TURNS_AT_ONCE: usize = 1000;
 pub(crate) struct Parts {
     pub(crate) shared: Arc<Shared>,
     pub(crate) inbox: Arc<Inbox>,
-    pub(crate) profile: Profile,
+    pub(crate) kind: &'static str,
+    pub(crate) is_pure: bool,
+    /// The options in force.
+    pub(crate) options: Arc<Mutex<Arc<Options>>>,
     pub(crate) runner: Runner,
     pub(crate) failover: Failover,
 }
@@ -59,27 +65,22 @@ struct Worker {
     lookup: Option<Stored<'static, Vec<i64>>>,
     check: Option<BoxFuture<'static, Vec<u8>>>,
     releases: Releases,
+    waiters: Waiters,
+    _publishing: AbortOnDropHandle<()>,
 }
 
 /// Runs the worker of a kind until the future is dropped.
 pub(crate) async fn work(parts: Parts) -> Infallible {
-    let Parts { shared, profile, .. } = &parts;
-    let setting = Arc::new(Setting {
-        system: shared.system.clone(),
-        store: shared.store.clone(),
-        options: profile.options.clone(),
-        turn_seconds: metrics::histogram!("umbel_durable_turn_seconds", "kind" => profile.kind),
-        has_warned: false.into(),
-        label: OnceLock::new(),
-    });
-    let engine =
-        Engine::new(profile.clone(), shared.isolation.clone(), now(shared), shared.random());
-    let reporter = Reporter::new(shared.health.clone(), profile.kind);
-    let releases = Releases::new(profile);
-    let (shared, kind, keep) = (shared.clone(), profile.kind, millis(profile.options.keep_answers));
-    let _publishing =
-        AbortOnDropHandle::new(tokio::spawn(async move { publish(&shared, kind, keep).await }));
+    let Parts { ref shared, kind, is_pure, .. } = parts;
+    let options = parts.options.lock().clone();
+    let setting = parts.setting(options.clone());
+    let shares_shards = shared.cluster.is_some();
+    let profile = Profile { kind, is_pure, shares_shards, options, probe: shared.probe.clone() };
+    let releases = Releases::new(&profile);
+    let engine = Engine::new(profile, shared.isolation.clone(), now(shared), shared.random());
+    let reporter = Reporter::new(shared.health.clone(), kind);
     let mut worker = Worker {
+        _publishing: parts.publish(&setting.options),
         parts,
         setting,
         engine,
@@ -91,7 +92,9 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         lookup: None,
         check: None,
         releases,
+        waiters: Waiters::default(),
     };
+    worker.control(Control::Refresh);
     let mut slice = TimeSlice::default();
     loop {
         let has_more = worker.step(&mut slice);
@@ -105,6 +108,25 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     }
 }
 
+impl Parts {
+    fn setting(&self, options: Arc<Options>) -> Arc<Setting> {
+        Arc::new(Setting {
+            kind: self.kind,
+            system: self.shared.system.clone(),
+            store: self.shared.store.clone(),
+            options,
+            turn_seconds: metrics::histogram!("umbel_durable_turn_seconds", "kind" => self.kind),
+            has_warned: false.into(),
+            label: OnceLock::new(),
+        })
+    }
+
+    fn publish(&self, options: &Options) -> AbortOnDropHandle<()> {
+        let (shared, kind, keep) = (self.shared.clone(), self.kind, millis(options.keep_answers));
+        AbortOnDropHandle::new(tokio::spawn(async move { publish(&shared, kind, keep).await }))
+    }
+}
+
 impl Worker {
     /// Does all that needs no waiting. Returns `true` if further turns may be ready.
     fn step(&mut self, slice: &mut TimeSlice) -> bool {
@@ -115,6 +137,7 @@ impl Worker {
                     self.engine.request(request, until, caller)
                 }
                 Input::Grant(shard) => self.releases.grant(&mut self.engine, shard),
+                Input::Control(control) => self.control(control),
                 Input::Revoke(shard) => self.engine.revoke(shard),
                 Input::Notice(notice) => self.releases.take(&mut self.engine, notice),
             }
@@ -137,15 +160,15 @@ impl Worker {
             self.lookup = Some(Box::pin(async move { in_time(store.waiting(&lookup)).await }));
         }
         if self.check.is_none() && self.engine.next_check() {
-            self.check =
-                self.parts.shared.cluster.as_ref().map(|it| it.granted(self.parts.profile.kind));
+            self.check = self.parts.shared.cluster.as_ref().map(|it| it.granted(self.parts.kind));
         }
         if let Some(call) = self.engine.next_call() {
-            let (shared, kind) = (self.parts.shared.clone(), self.parts.profile.kind);
+            let (shared, kind) = (self.parts.shared.clone(), self.parts.kind);
             self.call = Some(Box::pin(async move { in_time(perform(&shared, kind, call)).await }));
         }
         self.carry_out();
         self.releases.finish(&self.engine);
+        self.notify_waiters();
         started == TURNS_AT_ONCE || slice.is_used_up()
     }
 
@@ -181,8 +204,8 @@ impl Worker {
 
     /// Runs a turn. A pure one needs no task of its own.
     fn start(&mut self, start: Start) {
-        let (key, turn, is_pure) = (start.key.clone(), start.turn, self.parts.profile.is_pure);
-        tracing::debug!(kind = self.parts.profile.kind, ?key, start.is_mail, "a turn begins");
+        let (key, turn, is_pure) = (start.key.clone(), start.turn, self.parts.is_pure);
+        tracing::debug!(kind = self.parts.kind, ?key, start.is_mail, "a turn begins");
         // After a pause, the end of the grant arrives later than the turns wake.
         let leases = match self.parts.failover {
             Failover::AfterLease => self.parts.inbox.leases(&key),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use umbel_actors::Traces;
 use umbel_durable::__private::Queues;
 use umbel_durable::store::{
     Backlog, Claimed, Commit, Committed, Deployment, EventRows, Followed, LIST_BYTES, Listing,
@@ -94,6 +95,10 @@ impl Store for SqlStore {
         self.lock(deployment)?;
         self.pools().attach();
         Ok(())
+    }
+
+    fn set_traces(&self, traces: &Arc<dyn Traces>) {
+        self.traces().get_or_init(|| traces.clone());
     }
 
     fn queues(&self) -> Option<&dyn Queues> {

@@ -42,7 +42,7 @@ impl SqlStore {
         letter: impl Into<Letter>,
     ) -> BoxFuture<'a, Result<(), sqlx::Error>> {
         let store = self.clone();
-        let posted = letter.into().into_posted(0, 0);
+        let posted = self.posted(letter.into());
         Box::pin(async move {
             let Posted { kind, mail } = posted.map_err(|why| sqlx::Error::Encode(why.into()))?;
             let shard = i64::from(shard_of(&mail.key));

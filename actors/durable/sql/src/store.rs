@@ -2,15 +2,16 @@
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use umbel_actors::__private::simulation::is_simulated;
+use umbel_actors::Traces;
 use umbel_database::sqlx::{self, AnyConnection, Executor};
 use umbel_database::{Database, DatabaseKind, Migration};
 use umbel_durable::store::{Deployment, Posted, Read, shard_of};
-use umbel_durable::{Letter, Store, StoreError};
+use umbel_durable::{DurableError, Letter, Store, StoreError};
 
 use crate::additions::Additions;
 use crate::error::{self, OpenStoreError};
@@ -87,6 +88,7 @@ struct Inner {
     /// `None` in the store of a shared log, which has no mail.
     additions: Option<Additions>,
     searches: Searches,
+    traces: OnceLock<Arc<dyn Traces>>,
     /// `None` on SQLite.
     postgres: Option<Postgres>,
     lock: Arc<Mutex<Option<(Lock, Deployment)>>>,
@@ -128,6 +130,7 @@ impl SqlStore {
                 pools: Pools::new(database),
                 additions,
                 searches: Searches::default(),
+                traces: OnceLock::new(),
                 postgres,
                 lock: Arc::default(),
             }));
@@ -176,7 +179,7 @@ impl SqlStore {
     ) -> BoxFuture<'a, Result<(), sqlx::Error>> {
         let sql = if self.postgres().is_some() { TELL_ON_POSTGRES } else { TELL_ON_SQLITE };
         let id = self.postgres().is_none().then(|| RandomState::new().hash_one(()).cast_signed());
-        let (route, posted) = (self.route(), letter.into().into_posted(0, 0));
+        let (route, posted) = (self.route(), self.posted(letter.into()));
         Box::pin(async move {
             let Posted { kind, mail } = posted.map_err(|why| sqlx::Error::Encode(why.into()))?;
             let (key, shard) = (&*mail.key, i64::from(shard_of(&mail.key)));
@@ -184,6 +187,12 @@ impl SqlStore {
             arguments.extend(id.map(Into::into));
             connection.execute(route.statement(sql, arguments)).await.map(drop)
         })
+    }
+
+    /// Gives up the lock of a SQLite file, although clones of the store still exist.
+    #[doc(hidden)]
+    pub fn unlock(&self) {
+        self.0.lock.lock().take();
     }
 
     /// Returns the same store with a small pool of its own, unless its database is in memory.
@@ -194,9 +203,19 @@ impl SqlStore {
             pools: Pools::only(database),
             additions: None,
             searches: Searches::default(),
+            traces: OnceLock::new(),
             postgres,
             lock: self.0.lock.clone(),
         })))
+    }
+
+    /// Returns the row of a letter with the trace context of the calling code, and without an id or a time.
+    pub(crate) fn posted(&self, letter: Letter) -> Result<Posted, DurableError> {
+        letter.traced(self.traces().get()).into_posted(0, 0)
+    }
+
+    pub(crate) fn traces(&self) -> &OnceLock<Arc<dyn Traces>> {
+        &self.0.traces
     }
 
     pub(crate) fn pools(&self) -> &Pools {

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use umbel_actors::Traces;
+
 use crate::durable::Durable;
 use crate::store::{Mail, Posted};
-use crate::{DurableError, json, limits};
+use crate::{DurableError, json, limits, trace};
 
 /// A message for a durable actor, which [`Turn::send`](crate::Turn::send) and similar functions store.
 ///
@@ -24,6 +26,21 @@ impl Letter {
             limits::name("key", key)
                 .and_then(|key| Ok(Posted { kind, mail: Mail::plain(key, message?) })),
         )
+    }
+
+    /// Creates a letter that fails the turn or the call that sends it.
+    #[doc(hidden)]
+    pub fn invalid(why: String) -> Self {
+        Self(Err(why))
+    }
+
+    /// Adds the trace context of the calling code, for a store that inserts the letter outside a turn.
+    #[doc(hidden)]
+    pub fn traced(mut self, traces: Option<&Arc<dyn Traces>>) -> Self {
+        if let Ok(posted) = &mut self.0 {
+            trace::attach(&mut posted.mail.message, traces);
+        }
+        self
     }
 
     /// Returns the row of the letter, for a store that inserts it outside a turn.

@@ -23,6 +23,7 @@ use crate::json;
 use crate::limits::{self, TURN_BYTES_MAX, TURN_ITEMS_MAX};
 use crate::options::Options;
 use crate::store::{Posted, Store};
+use crate::trace;
 use crate::when::When;
 
 /// One turn of the durable actor `A`. All that a handler does through it commits with the state, or not at all.
@@ -51,9 +52,10 @@ pub(crate) struct Record {
 
 /// The surroundings of all turns of a kind on a node.
 pub(crate) struct Setting {
+    pub(crate) kind: &'static str,
     pub(crate) system: System,
     pub(crate) store: Arc<dyn Store>,
-    pub(crate) options: Options,
+    pub(crate) options: Arc<Options>,
     pub(crate) turn_seconds: metrics::Histogram,
     /// True once the change of a reading turn was logged.
     pub(crate) has_warned: AtomicBool,
@@ -148,8 +150,10 @@ impl<A: Durable> Turn<A> {
     /// Sends a message. It takes effect exactly once, or becomes a dead letter. The messages of one actor to
     /// another keep their order, except those that fail.
     pub fn send(&mut self, letter: impl Into<Letter>) {
-        let posted = self.record.accept(letter.into().0, |it| it.mail.message.len());
-        self.record.effects.mail.extend(posted);
+        if let Some(mut posted) = self.record.accept(letter.into().0, |it| it.mail.message.len()) {
+            trace::attach(&mut posted.mail.message, self.system().traces());
+            self.record.effects.mail.push(posted);
+        }
     }
 
     /// Sends a message to this actor at a later time. Replaces its reminder of the same name.

@@ -29,10 +29,15 @@ impl Engine {
             || began + self.pause_after(mail) >= self.retries_end(mail, began)
     }
 
+    /// Returns the same for a turn that has begun. Its handler relies on that, so new options do not change it.
+    pub(super) fn was_last_attempt(&self, turn: u64, mail: &Mail, began: i64) -> bool {
+        self.last_attempts.get(&turn).copied().unwrap_or_else(|| self.is_last_attempt(mail, began))
+    }
+
     /// Replaces mail whose attempt has failed by its next attempt, or by a dead letter.
     pub(super) fn fail(&mut self, done: &mut Done, mail: &Mail, why: &str) {
         let began = self.activate(&mail.key).began;
-        if self.is_last_attempt(mail, began) {
+        if self.was_last_attempt(done.turn, mail, began) {
             return self.give_up(done, mail, why);
         }
         let pause = self.pause_after(mail);

@@ -182,10 +182,12 @@ impl Engine {
             (Call::Mark(errors), Ok(Reply::Done) | Err(StoreError::Rejected(_))) => {
                 self.marked(errors)
             }
-            (Call::Reserve { starts, .. }, Ok(Reply::Reserved(wait))) => {
+            (Call::Reserve { starts, interval }, Ok(Reply::Reserved(wait))) => {
                 let chance = self.draw() as u8;
-                let rate = self.rate.as_mut().expect("only a kind with a rate reserves");
-                rate.reserved(*starts, wait, self.now.instant, chance);
+                // The rate may have changed during the call.
+                if let Some(rate) = self.rate.as_mut().filter(|it| it.interval == *interval) {
+                    rate.reserved(*starts, wait, self.now.instant, chance);
+                }
             }
             (Call::Commit(_), Err(StoreError::Locked(keys))) if self.can_leave_out(&keys) => {
                 if self.flight.is_in_doubt {

@@ -129,7 +129,7 @@ impl Engine {
         }
         for number in more {
             let shard = &mut self.shards[usize::from(number)];
-            shard.wants_mail |= !shard.is_draining;
+            shard.wants_mail |= !shard.defers_mail();
         }
         self.drop_paused(&paused.into_iter().collect());
         self.read_again(read, complete);

@@ -41,7 +41,7 @@ impl Engine {
         let unsought = request.after;
         let shard = &mut self.shards[usize::from(shard_of(&key))];
         shard.wants_lookup |= unsought.is_some();
-        shard.wants_mail |= unsought.is_some() && shard.is_draining;
+        shard.wants_mail |= unsought.is_some() && shard.defers_mail();
         self.activate(&key).push(Job::Request(Asked {
             request,
             until,

@@ -31,6 +31,8 @@ pub(super) struct Shard {
     pub(super) leaves_at: Option<Instant>,
     /// True while the shard starts no stored mail, because it will move.
     pub(super) is_draining: bool,
+    /// True while the whole kind starts none.
+    pub(super) is_suspended: bool,
     /// A number that grows whenever the memory of the shard is dropped.
     pub(super) tenure: u64,
     /// The last version that the store has confirmed to this node.
@@ -50,14 +52,20 @@ impl Shard {
         self.is_granted && self.leaves_at.is_none()
     }
 
+    /// Returns whether the shard starts only the mail that an ask must follow.
+    pub(super) fn defers_mail(&self) -> bool {
+        self.is_draining || self.is_suspended
+    }
+
     /// Returns whether the shard takes further mail from the store.
     pub(super) fn takes_mail(&self) -> bool {
-        self.is_open() && (!self.is_draining || self.actors.keys().any(|it| self.takes_mail_of(it)))
+        self.is_open()
+            && (!self.defers_mail() || self.actors.keys().any(|it| self.takes_mail_of(it)))
     }
 
     /// Returns whether an actor takes further mail. In a shard that drains, an ask must wait for it.
     pub(super) fn takes_mail_of(&self, key: &str) -> bool {
-        !self.is_draining || self.actors.get(key).is_some_and(|it| !it.deferred.is_empty())
+        !self.defers_mail() || self.actors.get(key).is_some_and(|it| !it.deferred.is_empty())
     }
 }
 
