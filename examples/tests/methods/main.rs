@@ -3,6 +3,7 @@
 mod allocations;
 mod causes;
 mod compiler;
+mod durable_services;
 mod entities;
 mod failures;
 mod forms;

@@ -53,6 +53,13 @@ impl Unstored { //~ Serialize
     pub fn get(&self) {}
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct Table;
+#[umbel::actor(durable, service)]
+impl Table {
+    pub fn get(&self, key: String) {} //~ `key` is the key of the actor
+}
+
 async fn calls(plain: PlainRef, order: OrderRef) {
     let _ = plain.get().once("id"); //~ only an actor with `#[umbel::actor(durable)]` has `once`
     order.get().after(Duration::ZERO); //~ set a reminder by `turn.remind`
