@@ -1,0 +1,143 @@
+//! The kinds of durable actors that a module owns.
+
+use std::sync::{Arc, OnceLock};
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use umbel_actors::methods::Interface;
+use umbel_durable::__private::OwnedKind;
+use umbel_durable::{Actors, Durable, Durables, Implements, Options};
+use umbel_modules::__private::Part;
+use umbel_modules::{Failure, ModuleContext, Registration};
+
+use crate::app::App;
+
+impl App {
+    /// Returns the handle of the durable actor with this key, wherever it runs. The handle outlasts reloads.
+    #[must_use]
+    pub fn get<A: Implements>(&self, key: impl AsRef<str>) -> <A::Interface as Interface>::Handle {
+        self.actors::<A>().get(key)
+    }
+
+    /// Returns all durable actors of a kind, for example to read their events or their dead letters.
+    #[must_use]
+    pub fn actors<A: Durable>(&self) -> Actors<A> {
+        self.durables().actors()
+    }
+}
+
+/// A kind in one instance of a module.
+struct DurablePart {
+    app: App,
+    context: ModuleContext,
+    name: &'static str,
+    options: Options,
+    resources: Arc<Resources>,
+    make: fn(&Durables, &'static str, Options) -> OwnedKind,
+    /// Set by the first start, because resources can be registered after the kind.
+    kind: OnceLock<OwnedKind>,
+}
+
+/// The resources for all kinds of one instance of a module.
+#[derive(Default)]
+struct Resources(Mutex<Options>);
+
+/// Makes a module the owner of a kind.
+pub(crate) fn register<A: Durable>(
+    module: &mut Registration,
+    options: Options,
+) -> Result<(), Failure> {
+    register_as::<A>(module, A::KIND, options)
+}
+
+/// Does the same under another name than that of the type.
+pub(crate) fn register_as<A: Durable>(
+    module: &mut Registration,
+    name: &'static str,
+    options: Options,
+) -> Result<(), Failure> {
+    let context = module.context().clone();
+    let app = App::of(&context)?;
+    app.require_database()?;
+    module.part(Arc::new(DurablePart {
+        app,
+        resources: context.local(),
+        context,
+        name,
+        options,
+        make: Durables::owned::<A>,
+        kind: OnceLock::new(),
+    }));
+    Ok(())
+}
+
+/// Adds a resource to each kind of a module whose options have none of that type.
+pub(crate) fn resource<T: Send + Sync + 'static>(
+    module: &mut Registration,
+    value: T,
+) -> Result<(), Failure> {
+    App::of(module.context())?;
+    let resources = module.context().local::<Resources>();
+    let mut options = resources.0.lock();
+    *options = std::mem::take(&mut *options).resource(value);
+    Ok(())
+}
+
+impl DurablePart {
+    fn kind(&self) -> &OwnedKind {
+        self.kind.get_or_init(|| {
+            let standard = Options::new()
+                .resource(self.app.clone())
+                .resource(self.context.clone())
+                .resource(self.context.services().clone());
+            let options = self.options.clone().or_resources_of(&self.resources.0.lock());
+            (self.make)(self.app.durables(), self.name, options.or_resources_of(&standard))
+        })
+    }
+}
+
+impl Part for DurablePart {
+    fn name(&self) -> String {
+        format!("durable/{}", self.name)
+    }
+
+    fn start(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async { self.kind().start().await.map_err(|why| Failure::new(why.to_string())) })
+    }
+
+    fn serve(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.kind().serve())
+    }
+
+    fn retired(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.kind().retired())
+    }
+
+    fn pause(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if let Some(kind) = self.kind.get() {
+                kind.pause().await;
+            }
+        })
+    }
+
+    fn stop(&self, until: Instant) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            match self.kind.get() {
+                Some(kind) => kind.stop(until).await,
+                None => Vec::new(),
+            }
+        })
+    }
+
+    fn failed(&self) -> BoxFuture<'_, Failure> {
+        Box::pin(async {
+            self.kind().failed().await;
+            Failure::new(format!(
+                "the worker of the durable actors `{}` has failed too often",
+                self.name
+            ))
+        })
+    }
+}
