@@ -1,8 +1,9 @@
 //! The builder of a runtime, and the plan that it makes.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use umbel_actors::System;
@@ -30,6 +31,8 @@ pub struct RuntimeBuilder {
     system: Option<System>,
     directory: Option<Arc<dyn Directory>>,
     bus: Option<Arc<dyn EventBus>>,
+    extension: Option<Arc<dyn Any + Send + Sync>>,
+    handle: Arc<OnceLock<Runtime>>,
     config: RuntimeConfig,
     options: RuntimeOptions,
     factories: Vec<Factory>,
@@ -44,6 +47,7 @@ pub struct RuntimeBuilder {
 #[must_use = "a plan does nothing until `start`"]
 pub struct Plan {
     parts: Parts,
+    handle: Arc<OnceLock<Runtime>>,
     /// The modules in the order of their start.
     modules: Vec<(String, SharedModule)>,
 }
@@ -62,6 +66,8 @@ impl RuntimeBuilder {
             system: None,
             directory: None,
             bus: None,
+            handle: Arc::default(),
+            extension: None,
             config: RuntimeConfig::default(),
             options: RuntimeOptions::default(),
             factories: Vec::new(),
@@ -107,6 +113,40 @@ impl RuntimeBuilder {
     /// Sets the bus that distributes events. Default: [`LocalEvents`](crate::LocalEvents).
     pub fn events(mut self, bus: impl EventBus) -> Self {
         self.bus = Some(Arc::new(bus));
+        self
+    }
+
+    /// Sets the application that the runtime belongs to.
+    #[doc(hidden)]
+    pub fn extension(mut self, application: Arc<dyn Any + Send + Sync>) -> Self {
+        self.extension = Some(application);
+        self
+    }
+
+    /// Sets a cell that gets the runtime before any module registers.
+    #[doc(hidden)]
+    pub fn publish_to(mut self, handle: Arc<OnceLock<Runtime>>) -> Self {
+        self.handle = handle;
+        self
+    }
+
+    /// Serves HTTP on the first free one of these addresses as soon as a module has routes, unless a server is configured.
+    #[cfg(feature = "http")]
+    #[doc(hidden)]
+    pub fn http_if_routes(mut self, addresses: Vec<String>) -> Self {
+        self.http.default_addresses = addresses;
+        self
+    }
+
+    /// Adds a condition to `/readyz`.
+    #[cfg(feature = "http")]
+    #[doc(hidden)]
+    pub fn ready_when(
+        mut self,
+        name: &'static str,
+        check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        self.http.conditions.push((name, Arc::new(check)));
         self
     }
 
@@ -267,12 +307,13 @@ impl RuntimeBuilder {
             system: self.system,
             directory: self.directory,
             bus: self.bus,
+            extension: self.extension,
             config: self.config,
             options,
             factories,
             elsewhere,
         };
-        Ok(Plan { parts, modules })
+        Ok(Plan { parts, handle: self.handle, modules })
     }
 
     /// Determines the order of the modules and starts them, one after the other.
@@ -286,6 +327,13 @@ impl RuntimeBuilder {
 }
 
 impl Plan {
+    /// Returns the first module that needs a database.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_database(&self) -> Option<&str> {
+        self.modules.iter().find(|(_, it)| it.needs_database()).map(|(name, _)| name.as_str())
+    }
+
     /// Returns the names of the modules in the order of their start.
     pub fn order(&self) -> impl Iterator<Item = &str> {
         self.modules.iter().map(|(name, _)| name.as_str())
@@ -303,8 +351,12 @@ impl Plan {
     /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
     fn starting(self) -> BoxFuture<'static, Result<Runtime, StartRuntimeError>> {
         Box::pin(async move {
-            Runtime::start(self.parts, self.modules.into_iter().map(|(_, module)| module).collect())
-                .await
+            Runtime::start(
+                self.parts,
+                &self.handle,
+                self.modules.into_iter().map(|(_, module)| module).collect(),
+            )
+            .await
         })
     }
 }

@@ -1,5 +1,8 @@
 //! The configuration of a runtime and its modules.
 
+#[doc(hidden)]
+mod app;
+
 use std::collections::{BTreeMap, BTreeSet};
 #[cfg(feature = "database")]
 use std::num::NonZeroU32;
@@ -16,6 +19,8 @@ use serde_json::Value;
 use umbel_config::optional_duration;
 use umbel_config::{Source, Tree, environment, translate_sage};
 use umbel_services::{ConfigError, ConfigFormat, ConfigReader, ServicesConfig};
+
+pub use self::app::{AppSection, ClusterSection, Mode};
 
 /// The prefix of environment variables that override the configuration file.
 pub const ENVIRONMENT_PREFIX: &str = "UMBEL_RUNTIME_";
@@ -69,6 +74,16 @@ pub struct RuntimeConfig {
     /// The HTTP server for the modules' routes. Default: no server.
     #[cfg(feature = "http")]
     pub http: Option<HttpConfig>,
+    #[doc(hidden)]
+    pub app: Option<AppSection>,
+    #[doc(hidden)]
+    pub cluster: Option<ClusterSection>,
+    /// Variables that count as set unless the environment has them.
+    #[serde(skip)]
+    implied: Vec<(String, String)>,
+    /// Variables that override the environment.
+    #[serde(skip)]
+    forced: Vec<(String, String)>,
     /// The settings in their original form. `modules` is JSON, which has no infinity, and
     /// in which a text that looks like a number would have become one.
     #[serde(skip)]
@@ -240,7 +255,9 @@ impl DatabaseConfig {
     }
 
     /// Returns the options of the database, with defaults for unset values.
-    pub(crate) fn options(&self) -> umbel_database::DatabaseOptions {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn options(&self) -> umbel_database::DatabaseOptions {
         let mut options = umbel_database::DatabaseOptions::new(self.url.clone());
         set(&mut options.connections_max, self.connections_max.map(NonZeroU32::get));
         set(&mut options.acquire_within, self.acquire_within);
@@ -312,12 +329,29 @@ impl RuntimeConfig {
     /// # Errors
     /// Returns a [`ConfigError`] with the line or variable that is invalid.
     pub fn read(file: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        let file = file.as_ref();
-        let config = Self::load(Source::File(file), environment())?;
+        Self::read_with(Some(file.as_ref()), Vec::new(), Vec::new())
+    }
+
+    /// Reads the file, if there is one, and the environment. The `implied` variables rank between the two,
+    /// and the `forced` ones above all.
+    #[doc(hidden)]
+    pub fn read_with(
+        file: Option<&Path>,
+        implied: Vec<(String, String)>,
+        forced: Vec<(String, String)>,
+    ) -> Result<Self, ConfigError> {
+        let variables: BTreeMap<_, _> =
+            implied.iter().cloned().chain(environment()).chain(forced.clone()).collect();
+        let config = Self::load(file.map_or(Source::Environment, Source::File), variables)?;
         // Make the path absolute: the program may change its working directory before it reads the
         // file again.
-        let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-        Ok(Self { origin: Origin::File(file), ..config })
+        let file = file.map(|file| std::path::absolute(file).unwrap_or_else(|_| file.to_owned()));
+        Ok(Self {
+            origin: file.map_or(Origin::Environment, Origin::File),
+            implied,
+            forced,
+            ..config
+        })
     }
 
     /// Reads the same file and the environment again, as a reload does. A configuration from
@@ -333,8 +367,10 @@ impl RuntimeConfig {
     pub fn read_again(&self) -> Result<Self, ConfigError> {
         match &self.origin {
             Origin::Program => Ok(self.clone()),
-            Origin::Environment => Self::from_environment(),
-            Origin::File(file) => Self::read(file),
+            Origin::Environment => Self::read_with(None, self.implied.clone(), self.forced.clone()),
+            Origin::File(file) => {
+                Self::read_with(Some(file), self.implied.clone(), self.forced.clone())
+            }
         }
     }
 
@@ -348,8 +384,7 @@ impl RuntimeConfig {
     /// # Errors
     /// Returns a [`ConfigError`] with the variable that is invalid or missing.
     pub fn from_environment() -> Result<Self, ConfigError> {
-        let config = Self::load(Source::Environment, environment())?;
-        Ok(Self { origin: Origin::Environment, ..config })
+        Self::read_with(None, Vec::new(), Vec::new())
     }
 
     /// Parses a text. Those of the `variables` that begin with [`ENVIRONMENT_PREFIX`] override it.

@@ -1,8 +1,10 @@
 //! A module's access to its runtime.
 
+use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
@@ -33,6 +35,9 @@ pub struct ModuleContext {
     /// The configuration at the time the instance was created.
     settings: Arc<RuntimeConfig>,
     phases: Phases,
+    is_optional: bool,
+    /// The values that other crates keep for this instance, one of each type.
+    locals: Arc<Mutex<Vec<Arc<dyn Any + Send + Sync>>>>,
 }
 
 /// The error of a module's section in the configuration that cannot be read as the expected type.
@@ -83,7 +88,21 @@ impl ModuleContext {
     ) -> Self {
         let (module, requires) = (module.into(), requires.into());
         let (settings, phases) = (resources.settings.latest(), Phases::new());
-        Self { resources, module, requires, needs_database, generation, settings, phases }
+        Self {
+            resources,
+            module,
+            requires,
+            needs_database,
+            generation,
+            settings,
+            phases,
+            is_optional: false,
+            locals: Arc::default(),
+        }
+    }
+
+    pub(crate) fn with_optional(self, is_optional: bool) -> Self {
+        Self { is_optional, ..self }
     }
 
     /// Returns the module's name.
@@ -110,7 +129,8 @@ impl ModuleContext {
     /// [`RuntimeOptions::drain`] is cut off.
     ///
     /// Use it to end work that does not end by itself, such as server-sent events, a WebSocket or a
-    /// loop. Clients then connect to the new instance.
+    /// loop. Clients then connect to the new instance. A second later, server-sent events that answer a GET
+    /// end, and a WebSocket's handler reads a close frame. A WebSocket is work until its handler drops it.
     pub async fn retiring(&self) {
         self.phases.until(Phase::Retiring).await;
     }
@@ -183,10 +203,15 @@ impl ModuleContext {
     /// Returns the runtime's database.
     ///
     /// # Errors
-    /// Returns [`NoDatabase`] if the module does not declare that it [needs](crate::Needs) one.
+    /// Returns [`NoDatabase`] if the module does not declare that it [needs](crate::Needs) one. In an `App` with a
+    /// database, each module has it.
     #[cfg(feature = "database")]
     pub fn database(&self) -> Result<&umbel_database::Database, NoDatabase> {
-        let database = self.resources.database.get().filter(|_| self.needs_database);
+        let database = self
+            .resources
+            .database
+            .get()
+            .filter(|_| self.needs_database || self.resources.extension.is_some());
         database.ok_or_else(|| NoDatabase { module: self.module.to_string() })
     }
 
@@ -195,6 +220,46 @@ impl ModuleContext {
     #[must_use]
     pub fn actor_name(&self, name: &str) -> String {
         format!("module/{}#{}/{name}", self.module, self.generation)
+    }
+
+    /// Returns the application that the runtime belongs to.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn extension<T: Send + Sync + 'static>(&self) -> Option<Arc<T>> {
+        self.resources.extension.clone()?.downcast().ok()
+    }
+
+    /// Returns this instance's value of a type.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn local<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        let mut locals = self.locals.lock();
+        let known = locals.iter().find_map(|local| local.clone().downcast().ok());
+        known.unwrap_or_else(|| {
+            let new = Arc::new(T::default());
+            locals.push(new.clone());
+            new
+        })
+    }
+
+    /// Drops those values, which may hold this context.
+    pub(crate) fn clear_locals(&self) {
+        let _locals = std::mem::take(&mut *self.locals.lock());
+    }
+
+    /// Logs that work of this module was lost. During a shutdown, the report lists it too.
+    pub(crate) fn record_loss(&self, what: impl fmt::Display) {
+        let (module, generation) = (self.name(), self.generation);
+        tracing::warn!(target: "umbel::module", module, generation, "{what}");
+        self.resources.losses.add(format!("module '{module}' ({what})"));
+    }
+
+    pub(crate) fn is_optional(&self) -> bool {
+        self.is_optional
+    }
+
+    pub(crate) fn resources(&self) -> &Resources {
+        &self.resources
     }
 
     pub(crate) fn phases(&self) -> &Phases {

@@ -1,7 +1,10 @@
 //! Events between modules that do not know each other.
 
+mod inbox;
 mod local;
 mod options;
+mod reader;
+mod runtime_bus;
 mod wait_graph;
 
 use std::fmt;
@@ -13,12 +16,15 @@ use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use umbel_actors::{Message, SUBSCRIPTION_CAPACITY};
+use umbel_actors::{Message, SUBSCRIPTION_CAPACITY, TraceContext};
 use umbel_derive::DebugAsDisplay;
 use umbel_services::Payload;
 
+pub(crate) use self::inbox::{Attendance, Inbox, Running};
 pub use self::local::{LocalEvents, PUBLISH_WITHIN};
 pub use self::options::{EventOptions, WhenFull};
+pub(crate) use self::reader::Traced;
+pub(crate) use self::runtime_bus::{HandlerSubscription, RuntimeBus};
 pub(crate) use self::wait_graph::handling;
 
 /// Something that happened and that modules may want to know about, wherever they run.
@@ -74,6 +80,12 @@ pub trait EventBus: Send + Sync + 'static {
     ) -> Result<Box<dyn EventSource>, EventError> {
         self.subscribe(topic, options.capacity)
     }
+
+    /// Returns whether the first poll of `publish` decides which local handlers get the event.
+    #[doc(hidden)]
+    fn delivers_in_first_poll(&self) -> bool {
+        false
+    }
 }
 
 /// A subscription to a topic. Dropping it unsubscribes.
@@ -82,8 +94,18 @@ pub trait EventSource: Send {
     /// safe: no event is lost.
     fn next(&mut self) -> BoxFuture<'_, Option<Occurrence>>;
 
-    /// Returns how many events were lost because the queue was full.
+    /// Returns how many events were lost because the queue was full, or a link failed.
     fn lost(&self) -> u64;
+
+    /// Returns the trace in which the event was published that `next` has just returned.
+    #[doc(hidden)]
+    fn take_trace(&mut self) -> Option<TraceContext> {
+        None
+    }
+
+    /// Takes no new events of other processes. Those that have arrived stay in the queue.
+    #[doc(hidden)]
+    fn stop_receiving(&mut self) {}
 }
 
 /// The error of publishing an event or subscribing to a topic.
@@ -137,29 +159,32 @@ pub enum EventError {
 /// Publishes events and subscribes to them. Cheap to clone.
 #[derive(Clone)]
 pub struct Events {
-    bus: Arc<dyn EventBus>,
+    bus: Arc<RuntimeBus>,
 }
 
 impl Events {
-    pub(crate) fn new(bus: Arc<dyn EventBus>) -> Self {
+    pub(crate) fn new(bus: Arc<RuntimeBus>) -> Self {
         Self { bus }
     }
 
     /// Publishes an event. Returns the number of local subscribers and other nodes that it was sent
     /// to.
     ///
-    /// Within one process, this method waits while the queue of a
+    /// This method waits while the queue of a
     /// [handler](crate::Registration::on_event) is full. Every event of a burst is therefore
     /// handled, and a slow handler slows down its publishers. If there is no room within
     /// [`PUBLISH_WITHIN`], this method returns [`EventError::NoRoom`]. A handler that would wait
     /// for itself, directly or through other handlers, gets [`EventError::Circle`] immediately.
     ///
-    /// Between nodes, an event is sent once, without an acknowledgement. It can be lost even if
-    /// this method returns `Ok`:
-    /// * if the other node does not know of the subscription yet;
-    /// * if the link to it breaks;
-    /// * if the queue of a handler there is full. The queue then drops its oldest event and counts
-    ///   it in [`ModuleView::events_lost`](crate::ModuleView::events_lost).
+    /// A handler on another node keeps 1,024 events of this node beyond its capacity. It loses an
+    /// event, and this method returns one of these errors, only when that reserve is used up. The
+    /// lost event is then the oldest one.
+    ///
+    /// Between nodes, an event is sent once. It can be lost even if this method returns `Ok`:
+    /// * if this node does not know of the subscription yet;
+    /// * if the other node crashes;
+    /// * if the link breaks. [`ModuleView::events_lost`](crate::ModuleView::events_lost) counts
+    ///   that when the link works again.
     ///
     /// Use a service call for work that must be done.
     ///
@@ -185,8 +210,8 @@ impl Events {
         &self,
         topic: &str,
         options: &EventOptions,
-    ) -> Result<Box<dyn EventSource>, EventError> {
-        self.bus.subscribe_with(topic, options)
+    ) -> Result<HandlerSubscription, EventError> {
+        self.bus.subscribe_handler(topic, options)
     }
 }
 

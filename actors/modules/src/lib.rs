@@ -100,7 +100,7 @@
 //! # Guarantees
 //! A module starts after all the modules that it requires, and stops before them. If it fails more
 //! often than its [restart limit](RuntimeOptions::intensity) allows, the runtime restarts it and
-//! every module that was started after it (rest-for-one).
+//! every module that requires it.
 //!
 //! A reload starts the new instance beside the old one and waits until it is healthy. New calls
 //! then go to the new instance, while the old one finishes the calls that it has accepted. No
@@ -116,8 +116,8 @@
 //! Modules are changed one at a time; other changes wait, except while an unloaded module finishes
 //! its work. Each hook has a time limit, see [`RuntimeOptions`]. The queue of an event handler holds
 //! [`SUBSCRIPTION_CAPACITY`](umbel_actors::SUBSCRIPTION_CAPACITY) events, unless its
-//! [`EventOptions`] set another capacity. When the queue is full, publishers in the same process
-//! wait for up to [`PUBLISH_WITHIN`], and events from other nodes replace the oldest ones. Lost
+//! [`EventOptions`] set another capacity. When the queue is full, publishers on all nodes
+//! wait for up to [`PUBLISH_WITHIN`]. Lost
 //! events are counted (`umbel_module_events_lost_total`, by module and topic) and logged.
 //!
 //! Events are not stored: a module that is not running misses them. Keep work that must survive in
@@ -132,16 +132,24 @@ mod config;
 mod context;
 mod error;
 mod events;
+mod losses;
 mod module;
 mod offers;
 mod options;
 mod order;
+mod part;
 mod phase;
 mod registration;
 mod resources;
 mod runtime;
 mod settings;
 mod view;
+
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::config::{AppSection, ClusterSection, Mode};
+    pub use crate::part::Part;
+}
 
 /// Former documentation. It has no items.
 #[deprecated(note = "this module is empty")]

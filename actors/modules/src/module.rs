@@ -33,6 +33,14 @@ pub trait Module: Send + Sync + 'static {
         &[]
     }
 
+    /// Returns whether the program can work without this module. Default: `false`.
+    ///
+    /// An optional module that fails, also at the start of the runtime, is started again without a limit. It never
+    /// ends the runtime, and `/readyz` ignores it. The modules that require it are down while it is.
+    fn is_optional(&self) -> bool {
+        false
+    }
+
     /// Returns what the module needs from its runtime, such as a database.
     fn needs(&self) -> Needs {
         Needs::default()
@@ -62,7 +70,7 @@ pub trait Module: Send + Sync + 'static {
     }
 
     /// Returns the path under which the module's routes are mounted. Default: `/` followed by the
-    /// module's name.
+    /// module's name. It may be `/`, and modules may share it as long as their routes differ.
     #[cfg(feature = "http")]
     fn prefix(&self) -> String {
         format!("/{}", self.name())
@@ -157,6 +165,7 @@ impl Factory {
 pub(crate) trait AnyModule: Send + Sync {
     fn name(&self) -> &str;
     fn requires(&self) -> Vec<String>;
+    fn is_optional(&self) -> bool;
     fn needs(&self) -> Needs;
     #[cfg(feature = "database")]
     fn migrations(&self) -> &[umbel_database::Migration];
@@ -189,6 +198,10 @@ impl<M: Module> AnyModule for M {
 
     fn requires(&self) -> Vec<String> {
         Module::requires(self).iter().map(ToString::to_string).collect()
+    }
+
+    fn is_optional(&self) -> bool {
+        Module::is_optional(self)
     }
 
     fn needs(&self) -> Needs {
@@ -230,7 +243,7 @@ impl<M: Module> AnyModule for M {
 }
 
 /// Turns a panic of a hook into a failure.
-fn catch_panic<'a>(
+pub(crate) fn catch_panic<'a>(
     hook: impl Future<Output = Result<(), Failure>> + Send + 'a,
 ) -> BoxFuture<'a, Result<(), Failure>> {
     let hook = AssertUnwindSafe(hook).catch_unwind();

@@ -13,6 +13,7 @@ use umbel_services::{Failure, Service, ServiceHost, ServiceView};
 use crate::context::ModuleContext;
 use crate::events::{Event, EventOptions, Occurrence, read};
 use crate::offers::Offers;
+use crate::part::Part;
 
 /// Collects the parts of a module while its [`on_register`](crate::Module::on_register) runs. It
 /// dereferences to the module's [`ModuleContext`].
@@ -22,6 +23,10 @@ pub struct Registration {
     pub(crate) views: Vec<ServiceView>,
     pub(crate) offers: Offers,
     pub(crate) handlers: Vec<(&'static str, EventOptions, Handler)>,
+    pub(crate) parts: Vec<Arc<dyn Part>>,
+    pub(crate) tasks: Vec<(String, Work)>,
+    #[cfg(feature = "http")]
+    pub(crate) routers: Vec<axum::Router>,
     pub(crate) strategy: Strategy,
     pub(crate) intensity: Intensity,
     /// The first invalid registration, if any.
@@ -32,6 +37,10 @@ pub struct Registration {
 pub(crate) type Handler =
     Arc<dyn Fn(Occurrence) -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>;
 
+/// The body of a background task.
+pub(crate) type Work =
+    Arc<dyn Fn(ModuleContext) -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>;
+
 impl Registration {
     pub(crate) fn new(context: ModuleContext) -> Self {
         let intensity = context.options().intensity;
@@ -41,6 +50,10 @@ impl Registration {
             views: Vec::new(),
             offers: Offers::default(),
             handlers: Vec::new(),
+            parts: Vec::new(),
+            tasks: Vec::new(),
+            #[cfg(feature = "http")]
+            routers: Vec::new(),
             strategy: Strategy::OneForOne,
             intensity,
             error: None,
@@ -104,6 +117,43 @@ impl Registration {
         self
     }
 
+    /// Adds a background task, which begins when this instance serves. After an error or a panic, it is
+    /// restarted like any child of the module.
+    ///
+    /// The task should return at [`ModuleContext::retiring`]. A reload, an unload and a shutdown wait for it
+    /// as they do for a request, and then cut it off.
+    pub fn task<F>(
+        &mut self,
+        name: &str,
+        run: impl Fn(ModuleContext) -> F + Send + Sync + 'static,
+    ) -> &mut Self
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        if self.tasks.iter().any(|(other, _)| other == name) {
+            self.refuse(format!("it registers task '{name}' twice"));
+        }
+        self.tasks.push((name.to_owned(), Arc::new(move |context| Box::pin(run(context)))));
+        self
+    }
+
+    /// Adds routes with their whole paths. The module's [`prefix`](crate::Module::prefix) does not apply to them.
+    #[cfg(feature = "http")]
+    pub fn routes(&mut self, routes: axum::Router) -> &mut Self {
+        self.routers.push(routes);
+        self
+    }
+
+    /// Adds a part from another crate.
+    #[doc(hidden)]
+    pub fn part(&mut self, part: Arc<dyn Part>) -> &mut Self {
+        if self.parts.iter().any(|other| other.name() == part.name()) {
+            self.refuse(format!("it registers '{}' twice", part.name()));
+        }
+        self.parts.push(part);
+        self
+    }
+
     /// Offers a value to modules in the same process that require this one.
     pub fn offer<T: Send + Sync + 'static>(
         &mut self,
@@ -125,7 +175,7 @@ impl Registration {
     /// handler of a topic takes over from the first one of the old instance, the second from the
     /// second. When the module is unloaded, events that are already queued are handled first.
     ///
-    /// While the handler's queue is full, publishers in the same process wait.
+    /// While the handler's queue is full, publishers wait.
     /// [`on_event_with`](Registration::on_event_with) can change that.
     pub fn on_event<E, F>(
         &mut self,
@@ -184,7 +234,7 @@ impl Registration {
     }
 
     /// Sets how many restarts of its children the module tolerates in a period before it fails
-    /// itself. The runtime then restarts the module and all modules that were started after it.
+    /// itself. The runtime then restarts the module and the modules that require it.
     /// Default: [`RuntimeOptions::intensity`](crate::RuntimeOptions::intensity).
     pub fn intensity(&mut self, restarts: u32, within: Duration) -> &mut Self {
         self.intensity = Intensity { restarts, period: within };
@@ -192,7 +242,8 @@ impl Registration {
     }
 
     /// Records an invalid registration. The first one is reported when `on_register` has returned.
-    fn refuse(&mut self, why: String) {
+    #[doc(hidden)]
+    pub fn refuse(&mut self, why: String) {
         self.error.get_or_insert_with(|| Failure::new(why));
     }
 }

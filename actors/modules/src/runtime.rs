@@ -1,8 +1,8 @@
 //! Running modules.
 //!
 //! Each layer imports only the ones before it:
-//! * `admin_token`, `parts`, `requests`, `retiring` and `unloading` hold data;
-//! * `lifecycle` and `pump` are the actors in an `instance`, `http` mounts its routes, and `loaded`
+//! * `admin_token`, `availability`, `parts`, `requests`, `retiring` and `unloading` hold data;
+//! * `lifecycle`, `background` and `pump` are the actors in an `instance`, `http` mounts its routes, and `loaded`
 //!   switches from one instance to the next;
 //! * `table` lists the loaded modules, and `shared` is the whole state;
 //! * `change`, `sections`, `operation`, `unload` and `shutdown` change that state;
@@ -13,6 +13,8 @@
 mod admin;
 #[cfg(feature = "http")]
 mod admin_token;
+mod availability;
+mod background;
 mod change;
 #[cfg(feature = "http")]
 mod http;
@@ -39,8 +41,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
-use umbel_actors::{Signal, Subscription, SupervisorRef, System};
+use umbel_actors::{Subscription, SupervisorRef, System};
 use umbel_services::ServiceManager;
 
 #[cfg(feature = "database")]
@@ -58,8 +59,8 @@ use crate::view::{Ended, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState
 
 /// A set of running modules, each with a supervisor of its own, started in dependency order. Cheap to clone.
 ///
-/// The runtime's supervisor has one child for each module, with the restart strategy rest-for-one. When a
-/// module fails, it is restarted together with all modules that were loaded after it.
+/// The runtime's supervisor has one child for each module. When a module fails, it is restarted together with the
+/// modules that require it.
 ///
 /// Changes of the modules (load, unload, reload, upgrade, shutdown) run one at a time. While a module that is
 /// unloaded finishes its work, other modules can be changed. A change that has begun is completed even if its
@@ -293,26 +294,20 @@ impl Runtime {
             .unwrap_or_else(|| Err(LoadError::Stopped.into()))
     }
 
-    /// Shuts the runtime down: it accepts no new requests, finishes the current ones, and unloads all modules
+    /// Shuts the runtime down: it accepts no new requests, finishes its requests, the running jobs of durable
+    /// actors, its calls and the events that these cause. It then unloads all modules
     /// in reverse order of their start. Three quarters of `within` are for current work, the rest for the
     /// modules' hooks. Whatever has not finished after `within` is cut off.
     ///
     /// Returns `true` if everything finished by itself.
     ///
     /// A change of the modules that is in progress is cancelled. A system, database or node of the program
-    /// keeps running.
+    /// keeps running. The shutdown of that system, or the leave of that node, takes the same steps by itself.
     pub async fn shutdown(&self, within: Duration) -> bool {
-        let until = Instant::now() + within;
-        self.shared.stopping.send_modify(|stopping| {
-            // If shutdown is called twice, the earlier deadline applies.
-            *stopping = Some(stopping.map_or(until, |before| before.min(until)));
-        });
         let shared = self.shared.clone();
+        let deadline = shared.begin_shutdown_within(within);
         let work = tokio::spawn(async move {
-            let work = async {
-                let _guard = shared.changing.lock().await;
-                shared.shut_down().await
-            };
+            let work = shared.shut_down(deadline);
             let system = shared.resources.system.clone();
             // `shut_down` stops the runtime's own system at its end, so do not wait for that here.
             let system_stopped = async {
@@ -330,7 +325,7 @@ impl Runtime {
         work.await.unwrap_or(false)
     }
 
-    /// Waits for [`Signal::next`] and then shuts down within `within`. A second signal cuts everything off at
+    /// Waits for a [signal](umbel_actors::Signal::next) and then shuts down within `within`. A second signal cuts everything off at
     /// once. Also returns if the runtime stops for another reason. Returns how it stopped.
     ///
     /// In Kubernetes, a pod still gets requests for some seconds after SIGTERM. A runtime with an HTTP server
@@ -342,19 +337,16 @@ impl Runtime {
     /// Returns an error if the operating system does not allow a signal handler. Nothing is stopped then.
     pub async fn shutdown_on_signal(&self, within: Duration) -> std::io::Result<Ended> {
         let signal = tokio::select! {
-            signal = Signal::next() => signal?,
+            signal = self.system().ending_signal() => signal?,
             ended = self.ended() => return Ok(ended),
         };
         tracing::info!(target: "umbel::module", runtime = self.name(), %signal, ?within, "shutting down");
-        let in_order = async {
-            #[cfg(feature = "http")]
-            let within = self.shared.http.announce_shutdown(signal, within).await;
-            self.shutdown(within).await
-        };
+        let in_order =
+            async { self.shutdown(self.system().announce_end(signal, within).await).await };
         tokio::select! {
             biased;
             _ = in_order => {}
-            _ = Signal::next() => drop(self.shutdown(Duration::ZERO).await),
+            _ = self.system().ending_signal() => drop(self.shutdown(Duration::ZERO).await),
         }
         Ok(self.ended().await)
     }

@@ -21,7 +21,7 @@ pub struct ModuleView {
     /// The module's services that run in this process.
     pub services: Vec<String>,
     /// Number of events that the module's handlers have lost since it was loaded, because their
-    /// queues were full.
+    /// queues were full, a link failed, or the module was stopped or down.
     #[serde(default)]
     pub events_lost: u64,
 }
@@ -87,10 +87,10 @@ pub enum Change {
 /// The way in which a runtime stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// The runtime was shut down.
+    /// The runtime was shut down, alone or with its system or node.
     ShutDown,
-    /// Its modules failed more often than [allowed](crate::RuntimeOptions::module_intensity), or its system was
-    /// shut down.
+    /// Its modules failed more often than [allowed](crate::RuntimeOptions::module_intensity), or its supervisor was
+    /// stopped.
     Failed,
 }
 

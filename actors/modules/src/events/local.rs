@@ -5,9 +5,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use serde::ser::Error as _;
+use serde::{Serialize, Serializer};
 use tokio::time::timeout;
-use umbel_actors::{Overflow, Subscription, System, Topic, TopicTypeError};
+use umbel_actors::{Overflow, Subscription, System, Topic, TopicTypeError, TraceContext};
+use umbel_services::Payload;
 
+use super::reader::Traced;
 use super::wait_graph::{WaitGraph, handled_topic};
 use super::{EventBus, EventError, EventOptions, EventSource, Occurrence, WhenFull};
 
@@ -37,6 +41,28 @@ impl LocalEvents {
         Self { system: system.clone(), prefix, waits: WaitGraph::default() }
     }
 
+    /// Returns the topic whose event the current task handles. For cluster crates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn handled_topic() -> Option<&'static str> {
+        handled_topic()
+    }
+
+    /// Records that a handler of `handled` waits for one of `topic`, until the result is dropped.
+    /// Returns `None` if that would be a deadlock. For cluster crates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn record_wait(&self, handled: &str, topic: &str) -> Option<impl Send + use<>> {
+        self.waits.wait(handled, topic)
+    }
+
+    /// Returns `topic`, and the topics whose handlers wait for it. For cluster crates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn blocked_by(&self, topic: &str) -> Vec<String> {
+        self.waits.blocked_by(topic)
+    }
+
     fn topic(&self, topic: &str) -> Result<Topic<Occurrence>, EventError> {
         let wrong = |why: TopicTypeError| EventError::Topic {
             topic: topic.to_owned(),
@@ -47,6 +73,10 @@ impl LocalEvents {
 
     async fn publish(&self, topic: &str, event: Occurrence) -> Result<usize, EventError> {
         let to = self.topic(topic)?;
+        let event = match self.system.traces().and_then(|traces| traces.current()) {
+            None => event,
+            trace => Occurrence(Payload::new(Traced { event, trace })),
+        };
         let mut publishing = pin!(to.publish_unpaced(event));
         if let Some(reached) = publishing.as_mut().now_or_never() {
             return Ok(reached);
@@ -74,6 +104,10 @@ impl EventBus for LocalEvents {
         Box::pin(self.publish(topic, event))
     }
 
+    fn delivers_in_first_poll(&self) -> bool {
+        true
+    }
+
     fn subscribe(&self, topic: &str, capacity: usize) -> Result<Box<dyn EventSource>, EventError> {
         let options = EventOptions::new().capacity(capacity).when_full(WhenFull::DropOldest);
         self.subscribe_with(topic, &options)
@@ -89,18 +123,39 @@ impl EventBus for LocalEvents {
             WhenFull::DropOldest => Overflow::DropOldest,
         };
         let subscription = self.topic(topic)?.subscribe_with(options.capacity, overflow);
-        Ok(Box::new(Local(subscription)))
+        Ok(Box::new(Local { subscription, trace: None }))
     }
 }
 
-struct Local(Subscription<Occurrence>);
+/// A direct subscriber of the system's topic reads the event without its trace.
+impl Serialize for Traced {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.event.0.to_json().map_err(S::Error::custom)?.serialize(serializer)
+    }
+}
+
+struct Local {
+    subscription: Subscription<Occurrence>,
+    /// The trace of the latest event.
+    trace: Option<TraceContext>,
+}
 
 impl EventSource for Local {
     fn next(&mut self) -> BoxFuture<'_, Option<Occurrence>> {
-        Box::pin(self.0.recv())
+        Box::pin(async {
+            let event = self.subscription.recv().await?;
+            let traced = event.0.peek::<Traced>().cloned();
+            let Traced { event, trace } = traced.unwrap_or(Traced { event, trace: None });
+            self.trace = trace;
+            Some(event)
+        })
     }
 
     fn lost(&self) -> u64 {
-        self.0.lost()
+        self.subscription.lost()
+    }
+
+    fn take_trace(&mut self) -> Option<TraceContext> {
+        self.trace.take()
     }
 }

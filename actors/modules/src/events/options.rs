@@ -22,8 +22,8 @@ pub struct EventOptions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WhenFull {
-    /// The publisher waits for room if it is in the same process. An event from another node
-    /// replaces the oldest one in the queue.
+    /// The publisher waits for room, also on another node. Each publishing node has the whole
+    /// capacity for its own events.
     #[default]
     Wait,
     /// The event replaces the oldest one, which is lost and counted in

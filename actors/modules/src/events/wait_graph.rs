@@ -44,6 +44,14 @@ impl WaitGraph {
         let wait = (handled.to_owned(), topic.to_owned());
         self.0.lock().begin(&wait).then(|| Waiting { graph: self.clone(), wait })
     }
+
+    /// Returns `topic`, and the topics whose handlers wait for it, directly or through others.
+    pub(super) fn blocked_by(&self, topic: &str) -> Vec<String> {
+        let edges = self.0.lock();
+        let waiting: BTreeSet<_> =
+            edges.0.keys().map(|(handled, _)| handled.as_str()).chain([topic]).collect();
+        waiting.into_iter().filter(|it| edges.reaches(it, topic)).map(str::to_owned).collect()
+    }
 }
 
 impl Drop for Waiting {

@@ -3,18 +3,22 @@
 mod cut_off;
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_actors::Signal;
-use umbel_http::{HttpServer, MountError, Mounted, Problem, Routes};
+use umbel_actors::supervision::__private::contained;
+use umbel_http::__private::Group;
+use umbel_http::{HttpServer, Problem, Routes};
+use umbel_services::Failure;
 
 pub(super) use self::cut_off::is_handling;
 use super::admin_token::AdminToken;
@@ -37,6 +41,8 @@ pub(super) struct Http {
     routes: Routes,
     layer: Option<RouterLayer>,
     shutdown_delay: Duration,
+    /// The end of the shutdown delay, once it has begun.
+    delay_end: OnceLock<Instant>,
     servers: Mutex<Servers>,
     /// Unset if there is no admin API.
     pub(super) admin_token: OnceLock<AdminToken>,
@@ -44,19 +50,18 @@ pub(super) struct Http {
 
 #[derive(Default)]
 struct Servers {
-    modules: Option<HttpServer>,
+    modules: Option<Arc<HttpServer>>,
+    /// True once the server for the modules accepts no more connections.
+    is_stopping: bool,
     admin: Option<HttpServer>,
 }
 
 /// The mounted routes of a module, if it has any.
-pub(super) type Mount = Mutex<Option<(PreparedRoutes, Mounted)>>;
+pub(super) type Mount = Mutex<Option<(PreparedRoutes, Group)>>;
 
-/// A router with the prefix under which it is mounted. Cheap to clone.
-#[derive(Clone)]
-pub(super) struct PreparedRoutes {
-    prefix: String,
-    router: Router,
-}
+/// The routers of an instance, each with its prefix. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct PreparedRoutes(Vec<(String, Router)>);
 
 impl Http {
     pub(super) fn new(parts: &HttpParts) -> Self {
@@ -75,28 +80,38 @@ impl Http {
 
     /// Keeps the servers that have been started, until the runtime stops them.
     pub(super) fn set_servers(&self, modules: HttpServer, admin: Option<HttpServer>) {
-        *self.servers.lock() = Servers { modules: Some(modules), admin };
+        *self.servers.lock() =
+            Servers { modules: Some(Arc::new(modules)), is_stopping: false, admin };
     }
 
     /// Makes `/readyz` answer 503 and keeps serving until load balancers have had time to notice.
     /// Returns the rest of `within`. Does nothing unless the signal is SIGTERM, because a person at
-    /// a terminal should not have to wait.
+    /// a terminal should not have to wait. Several calls share one delay.
     pub(super) async fn announce_shutdown(&self, signal: Signal, within: Duration) -> Duration {
         let delay = match signal {
             Signal::Terminate => self.shutdown_delay.min(within / 2),
             _ => Duration::ZERO,
         };
-        match &self.servers.lock().modules {
+        match self.serving() {
             Some(server) if !delay.is_zero() => server.announce_shutdown(),
             _ => return within,
         }
-        tokio::time::sleep(delay).await;
+        let now = Instant::now();
+        let end = *self.delay_end.get_or_init(|| now + delay);
+        let delay = end.saturating_duration_since(now).min(delay);
+        tokio::time::sleep_until(now + delay).await;
         within - delay
+    }
+
+    /// Returns the server for the modules' routes while it accepts connections.
+    fn serving(&self) -> Option<Arc<HttpServer>> {
+        let servers = self.servers.lock();
+        servers.modules.clone().filter(|_| !servers.is_stopping)
     }
 
     /// Returns the addresses of the server for the modules' routes.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        addresses(self.servers.lock().modules.as_ref())
+        addresses(self.serving().as_deref())
     }
 
     /// Returns the addresses of the admin API.
@@ -107,79 +122,58 @@ impl Http {
     /// Returns the routes of an instance, with the runtime's layers. Returns `None` if it has no
     /// routes.
     pub(super) fn prepare(&self, instance: &Instance) -> Result<Option<PreparedRoutes>, LoadError> {
-        let module = instance.name().to_owned();
-        let router = instance.module.routes(&instance.context);
-        let router = router.map_err(|why| LoadError::Register { module, why })?;
-        if !router.has_routes() {
-            return Ok(None);
-        }
+        let refused = |why| LoadError::Register { module: instance.name().to_owned(), why };
+        let relative = instance.module.routes(&instance.context).map_err(refused)?;
+        // axum panics if two routes overlap.
+        let absolute = contained::run(|| instance.routers.iter().cloned().reduce(Router::merge))
+            .map_err(|why| refused(Failure::new(format!("its routers conflict: {why}"))))?;
+        let routers =
+            [(instance.module.prefix(), relative), ("/".into(), absolute.unwrap_or_default())];
+        let routers: Vec<_> = routers
+            .into_iter()
+            .filter(|(_, router)| Group::is_needed(router))
+            .map(|(prefix, router)| (prefix, self.with_layers(instance, router)))
+            .collect();
+        Ok((!routers.is_empty()).then_some(PreparedRoutes(routers)))
+    }
+
+    fn with_layers(&self, instance: &Instance, router: Router) -> Router {
         let status = instance.status().clone();
-        let is_up = from_fn(move |request, next: Next| while_up(status.clone(), request, next));
+        let is_held = instance.is_held();
+        let is_up = from_fn(move |request, next: Next| {
+            while_up(status.clone(), is_held.clone(), request, next)
+        });
         let phases = instance.context.phases().clone();
+        let drain = instance.context.options().drain;
         let is_cut_off = from_fn(move |request, next: Next| {
-            cut_off::unless_cut_off(phases.clone(), request, next)
+            cut_off::unless_cut_off(phases.clone(), drain, request, next)
         });
         let router = router.layer(is_cut_off).layer(is_up);
-        let router = match &self.layer {
+        match &self.layer {
             Some(layer) => layer(router),
             None => router,
-        };
-        Ok(Some(PreparedRoutes { prefix: instance.module.prefix(), router }))
+        }
     }
 
     /// Mounts the routes of an instance in place of those that were mounted before. Returns the
     /// requests that the old routes still have to answer.
     ///
     /// # Errors
-    /// Returns an error if the prefix cannot be used. The old routes then stay mounted.
+    /// Returns an error if a prefix or a route cannot be used. The old routes then stay mounted.
     pub(super) fn mount(
         &self,
         module: &str,
         mount: &Mount,
         prepared: Option<PreparedRoutes>,
     ) -> Result<PendingRequests, LoadError> {
-        let Some(new) = prepared else {
-            return Ok(PendingRequests {
-                retired: mount.lock().take().map(|(_, mounted)| mounted.unmount()),
-            });
-        };
-        let mut current = mount.lock();
-        if let Some((old, mounted)) = current.as_mut()
-            && old.prefix == new.prefix
-        {
-            let retired = Some(mounted.replace(new.router.clone()));
-            *old = new;
-            return Ok(PendingRequests { retired });
-        }
-        let wrong = |why: MountError| LoadError::Mount { module: module.to_owned(), why };
-        let mount_routes =
-            |routes: &PreparedRoutes| self.routes.mount(&routes.prefix, routes.router.clone());
-        match mount_routes(&new) {
-            Ok(mounted) => {
-                let old = current.replace((new, mounted));
-                Ok(PendingRequests { retired: old.map(|(_, mounted)| mounted.unmount()) })
-            }
-            Err(MountError::Taken { by, .. })
-                if current.as_ref().is_some_and(|(old, _)| old.prefix == by) =>
-            {
-                // The new prefix collides with the module's own old one, so unmount that first. For
-                // a moment, neither is mounted.
-                let (old, mounted) = current.take().expect("the match guard has checked it");
-                let retired = Some(mounted.unmount());
-                match mount_routes(&new) {
-                    Ok(mounted) => *current = Some((new, mounted)),
-                    Err(why) => {
-                        // The new prefix collides with that of another module as well.
-                        let mounted = mount_routes(&old)
-                            .expect("only one change of the modules runs at a time");
-                        *current = Some((old, mounted));
-                        return Err(wrong(why));
-                    }
-                }
-                Ok(PendingRequests { retired })
-            }
-            Err(why) => Err(wrong(why)),
-        }
+        let new = prepared.unwrap_or_default();
+        let mut mount = mount.lock();
+        let (current, group) = mount
+            .get_or_insert_with(|| (PreparedRoutes::default(), Group::new(&self.routes, module)));
+        let retired = group.replace(&new.0);
+        let retired = retired.map_err(|why| LoadError::Mount { module: module.to_owned(), why })?;
+        *current = new;
+        Ok(PendingRequests { retired })
     }
 
     /// Returns the routes that are mounted.
@@ -188,25 +182,32 @@ impl Http {
     }
 
     /// Unmounts the routes of a module that is being stopped. Because the module may be loaded
-    /// again, its prefix answers 503 with `Retry-After` until then.
+    /// again, its paths answer 503 with `Retry-After` until then.
     pub(super) fn unmount(&self, mount: &Mount) -> PendingRequests {
-        PendingRequests { retired: mount.lock().take().map(|(_, mounted)| mounted.suspend()) }
+        let mounted = mount.lock().take();
+        PendingRequests { retired: mounted.map(|(_, group)| group.suspend()).unwrap_or_default() }
     }
 
     /// Stops the server for the modules' routes: it accepts no new requests and finishes the
-    /// current ones. Returns `false` if some had to be cut off at `until`.
+    /// current ones. Returns `false` if some had to be cut off at `until`. This method may be
+    /// cancelled, and called again.
     pub(super) async fn stop_modules(&self, until: Instant) -> bool {
-        let server = self.servers.lock().modules.take();
+        let server = {
+            let mut servers = self.servers.lock();
+            servers.is_stopping = true;
+            servers.modules.clone()
+        };
         let Some(server) = server else { return true };
-        let cut = server.shutdown(until.saturating_duration_since(Instant::now())).await;
+        let cut = server.drain(until.saturating_duration_since(Instant::now())).await;
         if cut > 0 {
             tracing::warn!(target: "umbel::module", cut, "cut off unfinished requests");
         }
         cut == 0
     }
 
+    /// Stops the admin API, and closes the connections that the other server still has.
     pub(super) async fn stop_admin(&self, within: Duration) {
-        let server = self.servers.lock().admin.take();
+        let server = std::mem::take(&mut *self.servers.lock()).admin;
         if let Some(server) = server {
             server.shutdown(within).await;
         }
@@ -217,12 +218,20 @@ fn addresses(server: Option<&HttpServer>) -> Vec<SocketAddr> {
     server.map(|server| server.addresses().to_vec()).unwrap_or_default()
 }
 
-/// Answers 503 while the module is being restarted.
-async fn while_up(status: Arc<InstanceStatus>, request: Request, next: Next) -> Response {
-    if status.is_up() {
+/// Answers 503 while the application starts, or the module is being restarted.
+async fn while_up(
+    status: Arc<InstanceStatus>,
+    is_held: Arc<AtomicBool>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let detail = if is_held.load(Ordering::Acquire) {
+        "the application is starting"
+    } else if status.is_up() {
         return next.run(request).await;
-    }
-    let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE)
-        .detail("the module has failed and is being restarted");
-    ([(header::RETRY_AFTER, "1")], problem).into_response()
+    } else {
+        "the module has failed and is being restarted"
+    };
+    let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE).detail(detail);
+    problem.retry_after(Duration::from_secs(1)).into_response()
 }

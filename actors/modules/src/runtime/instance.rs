@@ -12,6 +12,8 @@ use umbel_actors::supervision::Intensity;
 use umbel_actors::{Backoff, ChildSpec, Restart, Supervisor};
 use umbel_services::{Failure, ServiceView};
 
+use super::availability::Availability;
+use super::background::{PartOwner, Task};
 use super::lifecycle::{Door, InstanceStatus, Lifecycle, Start};
 use super::pump::{Intake, Pump, SharedSubscription};
 use super::requests::PendingRequests;
@@ -19,6 +21,7 @@ use crate::context::ModuleContext;
 use crate::error::LoadError;
 use crate::module::SharedModule;
 use crate::offers::Offers;
+use crate::part::Part;
 use crate::phase::Phase;
 use crate::registration::Registration;
 use crate::resources::Resources;
@@ -27,6 +30,9 @@ use crate::resources::Resources;
 const HEALTH_BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(20), Duration::from_millis(500));
 
+/// The time for which a reload waits until no part works with the old options. Longer work goes on in the background.
+const SWITCH_WITHIN: Duration = Duration::from_secs(2);
+
 /// An instance of a module: the parts that its `on_register` declared, as a supervisor that can be
 /// started.
 pub(super) struct Instance {
@@ -34,6 +40,12 @@ pub(super) struct Instance {
     pub(super) context: ModuleContext,
     pub(super) offers: Arc<Offers>,
     pub(super) views: Vec<ServiceView>,
+    /// The state of the module, which all of its instances share.
+    pub(super) availability: Arc<Availability>,
+    #[cfg(feature = "http")]
+    pub(super) routers: Vec<axum::Router>,
+    parts: Vec<Arc<dyn Part>>,
+    tasks: Vec<Task>,
     declaration: Supervisor,
     status: Arc<InstanceStatus>,
     /// Which events its handlers take.
@@ -60,7 +72,7 @@ impl Instance {
             needs_database,
             generation,
         );
-        let mut registration = Registration::new(context);
+        let mut registration = Registration::new(context.with_optional(module.is_optional()));
         module.on_register(&mut registration)?;
         registration.error.take().map_or(Ok(registration), Err)
     }
@@ -71,6 +83,7 @@ impl Instance {
         module: SharedModule,
         registration: Registration,
         before: Option<&Self>,
+        required: Vec<Arc<Availability>>,
     ) -> Result<Self, Failure> {
         let context = registration.context().clone();
         let (name, views) = (child_name(context.name(), context.generation()), registration.views);
@@ -80,22 +93,37 @@ impl Instance {
         let mut declaration =
             Supervisor::new(name, registration.strategy).intensity(restarts, period);
         let (child_context, child_status) = (context.clone(), status.clone());
+        let availability = before.map(|before| before.availability.clone()).unwrap_or_default();
         let door = Door {
+            availability: availability.clone(),
+            required,
             context: child_context.clone(),
             views: views.clone(),
             status: child_status.clone(),
         };
         declaration = declaration.child(door.child());
+        for part in &registration.parts {
+            let owner = PartOwner { part: part.clone(), status: status.clone() };
+            declaration = declaration.child(owner.child(&context));
+        }
         for child in registration.children {
             declaration = declaration.child(child);
         }
         let lifecycle = Lifecycle {
+            parts: registration.parts.clone(),
             module: module.clone(),
             context: child_context,
             views: views.clone(),
             status: child_status,
         };
         declaration = declaration.child(lifecycle.child());
+        let mut tasks = Vec::new();
+        for (name, work) in registration.tasks {
+            let (context, status) = (context.clone(), status.clone());
+            let task = Task { name, work, context, status, running: watch::Sender::default() };
+            declaration = declaration.child(task.clone().child());
+            tasks.push(task);
+        }
         let mut subscriptions = BTreeMap::new();
         for (topic, options, handler) in registration.handlers {
             let nth = subscriptions.keys().filter(|(other, _)| *other == topic).count();
@@ -115,6 +143,11 @@ impl Instance {
             context,
             offers,
             views,
+            availability,
+            #[cfg(feature = "http")]
+            routers: registration.routers,
+            parts: registration.parts,
+            tasks,
             declaration,
             status,
             intake,
@@ -152,6 +185,85 @@ impl Instance {
     #[cfg(feature = "http")]
     pub(super) fn status(&self) -> &Arc<InstanceStatus> {
         &self.status
+    }
+
+    /// Returns a flag that is set while the routes should answer 503, because the application starts.
+    #[cfg(feature = "http")]
+    pub(super) fn is_held(&self) -> Arc<std::sync::atomic::AtomicBool> {
+        self.context.resources().holds_routes.clone()
+    }
+
+    pub(super) fn owns(&self, part: &str) -> bool {
+        self.parts.iter().any(|own| own.name() == part)
+    }
+
+    /// Lets its parts validate what they need of services.
+    pub(super) async fn check_parts(&self) -> Result<(), LoadError> {
+        for part in &self.parts {
+            part.check().await.map_err(|why| LoadError::Register {
+                module: self.name().to_owned(),
+                why: Failure::new(format!("{}: {why}", part.name())),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Puts its parts in force, and begins its stored work and its tasks.
+    pub(super) async fn serve(&self) {
+        for part in &self.parts {
+            part.serve().await;
+        }
+        self.status.set_serving(true);
+    }
+
+    /// Waits for its tasks. Returns the names of those that still run at `until`.
+    pub(super) async fn finish_tasks(&self, until: Instant) -> Vec<&str> {
+        let _ = timeout_at(until, join_all(self.tasks.iter().map(|it| it.running.closed()))).await;
+        self.tasks.iter().filter(|it| !it.running.is_closed()).map(|it| it.name.as_str()).collect()
+    }
+
+    /// Waits for its tasks and for the work of its parts. Without a `next` instance, they take no more stored work.
+    pub(super) async fn finish_background(&self, next: Option<&Self>, until: Instant) {
+        self.status.set_serving(false);
+        join_all(self.parts.iter().map(|part| async move {
+            let name = part.name();
+            let work = match next {
+                Some(next) if next.owns(&name) => part.retired(),
+                Some(_) => return,
+                None => part.pause(),
+            };
+            if timeout_at(until, work).await.is_err() {
+                self.context.record_loss(format_args!("{name} did not finish its work in time"));
+            }
+        }))
+        .await;
+        for task in self.finish_tasks(until).await {
+            self.context.record_loss(format_args!(
+                "task '{task}' was cut off: let it return at `retiring`"
+            ));
+        }
+    }
+
+    /// Stops the parts that the instance `kept` lacks.
+    pub(super) async fn stop_parts(&self, kept: Option<&Self>, until: Instant) {
+        for part in self.parts.iter().rev() {
+            if kept.is_none_or(|kept| !kept.owns(&part.name())) {
+                for loss in part.stop(until).await {
+                    self.context.record_loss(loss);
+                }
+            }
+        }
+    }
+
+    /// Gives its parts a moment to switch to the `next` instance, and stops those that it lacks.
+    pub(super) async fn hand_parts_to(&self, next: &Self, until: Instant) {
+        let dropped = self.parts.iter().filter(|part| !next.owns(&part.name()));
+        let pauses: Vec<_> = dropped.map(|part| part.pause()).collect();
+        let _ = timeout_at(until, join_all(pauses)).await;
+        self.stop_parts(Some(next), until).await;
+        let kept = self.parts.iter().filter(|part| next.owns(&part.name()));
+        let switches: Vec<_> = kept.map(|part| part.retired()).collect();
+        let _ = timeout(SWITCH_WITHIN, join_all(switches)).await;
     }
 
     /// Checks the health of the instance: its services, and the module's own
@@ -246,6 +358,7 @@ impl Instance {
     pub(super) async fn withdraw(&self) {
         self.context.phases().begin(Phase::Retiring);
         self.intake.send_replace(Intake::Paused);
+        self.status.set_serving(false);
         self.status.set_published(false);
         for view in &self.views {
             self.context.services().deregister(view).await;
@@ -268,6 +381,12 @@ impl Instance {
             timeout(left, async { busy.wait_for(|busy| *busy == 0).await.is_ok() }),
         );
         idle.into_iter().all(|idle| idle) && handlers_idle.is_ok()
+    }
+}
+
+impl Drop for Instance {
+    fn drop(&mut self) {
+        self.context.clear_locals();
     }
 }
 

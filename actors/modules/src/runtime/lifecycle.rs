@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thiserror::Error;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, ChildSpec, Message, Shutdown};
 use umbel_services::{Failure, ServiceView};
 
+use super::availability::{Availability, Requirements};
 use crate::context::ModuleContext;
 use crate::module::SharedModule;
+use crate::part::Part;
 
 /// The status of a module's instance.
 #[derive(Debug, Default)]
@@ -19,6 +23,8 @@ pub(super) struct InstanceStatus {
     is_up: AtomicBool,
     /// True if its services should be registered in the directory while it is running.
     is_published: AtomicBool,
+    /// True if its tasks should run, and its parts take stored work, while it is running.
+    is_serving: watch::Sender<bool>,
     /// The progress of its start.
     start: Mutex<Start>,
 }
@@ -41,6 +47,19 @@ impl InstanceStatus {
         self.is_up.load(Ordering::Acquire)
     }
 
+    pub(super) fn is_serving(&self) -> bool {
+        *self.is_serving.borrow()
+    }
+
+    pub(super) fn set_serving(&self, is_serving: bool) {
+        self.is_serving.send_replace(is_serving);
+    }
+
+    pub(super) async fn until_serving(&self) {
+        // The sender is in `self`, so the channel is open.
+        let _ = self.is_serving.subscribe().wait_for(|is_serving| *is_serving).await;
+    }
+
     pub(super) fn start(&self) -> Start {
         self.start.lock().clone()
     }
@@ -56,11 +75,13 @@ impl InstanceStatus {
 pub(super) struct Nothing;
 
 /// The first child of a module. It deregisters the services of the previous incarnation, because
-/// the services start before `on_startup` has run again.
+/// the services start before `on_startup` has run again. It then waits for the required modules, and watches them.
 ///
 /// The type's name is the value of a metric's label, as those of all actors.
 #[derive(Clone)]
 pub(super) struct Door {
+    pub(super) availability: Arc<Availability>,
+    pub(super) required: Vec<Arc<Availability>>,
     pub(super) context: ModuleContext,
     pub(super) views: Vec<ServiceView>,
     pub(super) status: Arc<InstanceStatus>,
@@ -75,22 +96,37 @@ impl Door {
 
 impl Actor for Door {
     type Msg = Nothing;
-    type State = ();
+    type State = JoinSet<()>;
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Nothing>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(
+        &self,
+        _: ActorRef<Nothing>,
+        (): (),
+    ) -> Result<JoinSet<()>, ActorProcessingErr> {
         *self.status.start.lock() = Start::Children;
         for view in &self.views {
             self.context.services().deregister(view).await;
         }
-        Ok(())
+        let mut required = Requirements::acquire(&self.required).await;
+        let (door, mut watching) = (self.clone(), JoinSet::new());
+        watching.spawn(async move {
+            required.lost().await;
+            if !door.context.is_retiring() {
+                door.availability.has_lost_requirement.send_replace(true);
+                // The failed module waits until this actor has stopped.
+                std::future::pending().await
+            }
+        });
+        Ok(watching)
     }
 }
 
-/// The last child of a module, except for its event handlers. It calls the module's hooks and
+/// The last child of a module, except for its tasks and event handlers. It calls the module's hooks and
 /// registers its services while the module is running.
 #[derive(Clone)]
 pub(super) struct Lifecycle {
+    pub(super) parts: Vec<Arc<dyn Part>>,
     pub(super) module: SharedModule,
     pub(super) context: ModuleContext,
     pub(super) views: Vec<ServiceView>,
@@ -153,6 +189,11 @@ impl Actor for Lifecycle {
                 self.context.services().register(view).await?;
             }
         }
+        if self.status.is_serving() {
+            for part in &self.parts {
+                part.serve().await;
+            }
+        }
         Ok(running)
     }
 
@@ -167,6 +208,7 @@ impl Actor for Lifecycle {
         if let Err(why) = stopped.unwrap_or_else(|_| late()) {
             let module = self.context.name();
             tracing::error!(target: "umbel::module", module, %why, "on_shutdown failed; stopping the module anyway");
+            self.context.resources().losses.add(format!("module '{module}' (on_shutdown: {why})"));
         }
         Ok(())
     }

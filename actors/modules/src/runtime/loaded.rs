@@ -14,6 +14,7 @@ use umbel_actors::{
 };
 use umbel_services::ServiceView;
 
+use super::availability::{Availability, Available};
 #[cfg(feature = "http")]
 use super::http::{Mount, is_handling};
 use super::instance::Instance;
@@ -91,20 +92,25 @@ impl Loaded {
 
     /// Returns the child specification of the module's supervisor. Its children are the module's
     /// instances and a guard. If an instance ends that does not serve, nothing else happens. If the
-    /// serving instance ends, the guard fails and the module with it, so that the modules after it
-    /// are restarted, too.
+    /// serving instance ends, the guard fails and the module with it. So it does if a required module
+    /// fails, but that does not count against the restart limit.
     pub(super) fn module_supervisor(self: &Arc<Self>) -> ChildSpec<()> {
-        let loaded = self.clone();
+        let (loaded, failed) = (self.clone(), self.clone());
         ChildSpec::supervisor(self.name.clone(), move || {
             let instance = {
                 let mut starts = loaded.starts.lock();
                 *starts += 1;
                 loaded.current()
             };
+            instance.availability.has_lost_requirement.send_replace(false);
             Supervisor::new(loaded.name.clone(), Strategy::OneForOne)
                 .intensity(0, Duration::from_secs(1))
                 .child(instance.child())
                 .child(loaded.guard())
+        })
+        .uncounted_if(move || {
+            let instance = failed.current();
+            instance.context.is_optional() || *instance.availability.has_lost_requirement.borrow()
         })
     }
 
@@ -115,7 +121,12 @@ impl Loaded {
             async move {
                 // The only child so far is the instance, which starts before the guard.
                 loaded.serving.send_replace(supervisor.get_children().into_iter().next());
-                let guard = Guard { serving: loaded.serving.subscribe() };
+                let instance = loaded.current();
+                let guard = Guard {
+                    serving: loaded.serving.subscribe(),
+                    availability: instance.availability.clone(),
+                    dependents_within: instance.context.options().shutdown,
+                };
                 let (actor, _) = Actor::spawn_linked(None, guard, (), supervisor).await?;
                 Ok::<_, SpawnErr>(actor.get_cell())
             }
@@ -123,8 +134,11 @@ impl Loaded {
     }
 }
 
-/// An actor that fails when the serving instance has ended.
+/// An actor that fails when the serving instance has ended, or a required module has failed.
 struct Guard {
+    availability: Arc<Availability>,
+    /// Maximum time to wait for the dependents to stop.
+    dependents_within: Duration,
     serving: watch::Receiver<Option<ActorCell>>,
 }
 
@@ -140,9 +154,11 @@ impl Actor for Guard {
         &self,
         myself: ActorRef<Ended>,
         (): (),
-    ) -> Result<JoinSet<()>, ActorProcessingErr> {
+    ) -> Result<Self::State, ActorProcessingErr> {
         let mut serving = self.serving.clone();
         let mut watching = JoinSet::new();
+        let mut has_lost = self.availability.has_lost_requirement.subscribe();
+        let (available, within) = (Available::new(&self.availability), self.dependents_within);
         watching.spawn(async move {
             loop {
                 let instance = serving.borrow_and_update().clone();
@@ -156,8 +172,10 @@ impl Actor for Guard {
                     biased;
                     changed = serving.changed() => if changed.is_err() { return },
                     () = ended => break,
+                    _ = has_lost.wait_for(|has_lost| *has_lost) => break,
                 }
             }
+            available.stop_dependents(within).await;
             // If this fails, the guard has already ended.
             let _ = myself.cast(Ended);
         });
@@ -168,8 +186,11 @@ impl Actor for Guard {
         &self,
         _: ActorRef<Ended>,
         Ended: Ended,
-        _: &mut JoinSet<()>,
+        _: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        Err("the serving instance has ended".into())
+        match *self.availability.has_lost_requirement.borrow() {
+            true => Err("a module that it requires has failed".into()),
+            false => Err("the serving instance has ended".into()),
+        }
     }
 }

@@ -1,9 +1,11 @@
 //! Loading, replacing and stopping one module.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout};
+use umbel_actors::__private::after;
 use umbel_actors::ractor::ActorCell;
 use umbel_actors::supervision::ChildError;
 use umbel_actors::{ChildSpec, SupervisorRef};
@@ -50,12 +52,21 @@ impl Shared {
         let instance = self.prepare(new_module, generation, None)?;
         #[cfg(feature = "http")]
         let routes = self.http.prepare(&instance)?;
+        #[cfg(feature = "http")]
+        if routes.is_some() {
+            self.serve_by_default(&module).await?;
+        }
         let loaded = Loaded::new(module.clone(), instance);
         let instance = loaded.current();
+        // The first modules begin their stored work together, when all services can be found.
+        let is_late = self.is_started.load(Ordering::Acquire);
         let outcome = async {
             let child = loaded.module_supervisor().backoff(self.resources.options.module_backoff);
             self.start(&self.supervisor, child, &instance).await?;
             self.publish_services(&instance).await?;
+            if is_late {
+                instance.check_parts().await?;
+            }
             #[cfg(feature = "http")]
             self.http.mount(&module, &loaded.mount, routes)?;
             // The runtime may have stopped in the meantime, together with everything that it had
@@ -69,21 +80,26 @@ impl Shared {
             self.unmount(&loaded);
             instance.withdraw().await;
             remove_child(&self.supervisor, module).await;
+            instance.stop_parts(None, self.parts_deadline()).await;
             return Err(if self.is_ending() { LoadError::Stopped } else { why });
         }
         instance.take_events();
         self.table.push(&loaded);
+        if is_late {
+            instance.serve().await;
+        }
         self.publish_change(&module, generation, Change::Loaded);
         Ok(())
     }
 
-    /// Stops a loaded module that no other loaded module requires. Returns `false` if it has not
-    /// finished its work by `until`.
-    pub(super) async fn stop(&self, module: &str, until: Instant) -> bool {
-        let Some(loaded) = self.table.find(module) else { return true };
+    /// Stops a loaded module that no other loaded module requires. Its work is cut off at `until`.
+    pub(super) async fn stop_module(&self, module: &str, until: Instant) {
+        let Some(loaded) = self.table.find(module) else { return };
         let instance = loaded.current();
         instance.context.phases().begin(Phase::Retiring);
         let requests = self.unmount(&loaded);
+        let now = Instant::now();
+        instance.finish_background(None, now + until.saturating_duration_since(now) / 10 * 9).await;
         // Finish the events before withdrawing the services, because the handlers may call them.
         // Events get three quarters of the time.
         let now = Instant::now();
@@ -96,9 +112,14 @@ impl Shared {
         instance.context.phases().begin(Phase::CutOff);
         self.log_unfinished_work(&instance, has_finished);
         remove_child(&self.supervisor, module.to_owned()).await;
+        instance.stop_parts(None, self.parts_deadline()).await;
         self.table.remove(module);
         self.publish_change(module, instance.context.generation(), Change::Unloaded);
-        has_finished
+    }
+
+    /// Returns the time by which a part must have stopped that begins to stop now.
+    fn parts_deadline(&self) -> Instant {
+        self.stopping.borrow().map_or_else(|| after(self.resources.options.drain), |it| it.hooks)
     }
 
     /// Returns whether the runtime or its system is stopping or has stopped.
@@ -124,6 +145,9 @@ impl Shared {
         if !has_finished {
             let (module, generation) = (instance.name(), instance.context.generation());
             tracing::warn!(target: "umbel::module", runtime = %self.name, module, generation, "stopped a module with unfinished work");
+            self.resources
+                .losses
+                .add(format!("module '{module}' (requests, calls or events were cut off)"));
         }
     }
 
@@ -162,6 +186,10 @@ impl Shared {
         let new = Arc::new(new.map_err(|why| rolled_back(why.into()))?);
         #[cfg(feature = "http")]
         let routes = self.http.prepare(&new).map_err(|why| rolled_back(why.into()))?;
+        #[cfg(feature = "http")]
+        if routes.is_some() {
+            self.serve_by_default(module).await.map_err(|why| rolled_back(why.into()))?;
+        }
         let outcome = async {
             let cell = self.start(&module_supervisor, new.child(), &new).await?;
             let healthy = tokio::select! {
@@ -177,6 +205,7 @@ impl Shared {
                     return Err(LoadError::Overtaken { module: named.clone() }.into());
                 }
             }
+            new.check_parts().await?;
             #[cfg(not(feature = "http"))]
             let requests = PendingRequests::default();
             #[cfg(feature = "http")]
@@ -196,6 +225,7 @@ impl Shared {
             Err(why) => {
                 new.withdraw().await;
                 remove_child(&module_supervisor, new.child_name()).await;
+                new.stop_parts(Some(&old), self.parts_deadline()).await;
                 // If the runtime is stopping, that is the reason, whatever the error was.
                 let why = if self.is_ending() { LoadError::Stopped.into() } else { why };
                 return Err(rolled_back(why));
@@ -206,6 +236,13 @@ impl Shared {
         // only one of them.
         old.withdraw().await;
         new.take_events();
+        new.serve().await;
+        // Not in the background, since the next change may register these parts again.
+        tokio::select! {
+            biased;
+            () = old.hand_parts_to(&new, self.parts_deadline()) => {}
+            () = self.stopping() => {}
+        }
         self.publish_change(module, generation, Change::Replaced);
         self.retire(&loaded, module_supervisor, old, requests).await;
         Ok(())
@@ -221,7 +258,7 @@ impl Shared {
         old: Arc<Instance>,
         requests: PendingRequests,
     ) {
-        let shared = self.clone();
+        let (shared, new) = (self.clone(), loaded.current());
         let until = Instant::now() + self.resources.options.drain;
         let work = async move {
             let cut_off = CutOffOnDrop(old.context.phases().clone());
@@ -229,6 +266,7 @@ impl Shared {
                 if shared.is_on_a_node {
                     sleep_until(until.min(Instant::now() + LINGER)).await;
                 }
+                old.finish_background(Some(&new), until).await;
                 old.finish(requests, until).await
             };
             let has_finished = tokio::select! {
@@ -257,7 +295,14 @@ impl Shared {
         if let Some(why) = self.table.service_conflict(&module, &registration.views) {
             return Err(refused(why));
         }
-        Instance::new(new_module, registration, before).map_err(refused)
+        if let Some(why) =
+            registration.parts.iter().find_map(|it| self.table.part_conflict(&module, &it.name()))
+        {
+            return Err(refused(why));
+        }
+        let required = registration.requires().iter().filter_map(|name| self.table.find(name));
+        let required = required.map(|loaded| loaded.current().availability.clone()).collect();
+        Instance::new(new_module, registration, before, required).map_err(refused)
     }
 
     /// Starts an instance, or the module's supervisor with it, within the time limit for starting.

@@ -1,5 +1,6 @@
 //! The parts from which a runtime is started.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ pub(crate) struct Parts {
     pub(crate) system: Option<System>,
     pub(crate) directory: Option<Arc<dyn Directory>>,
     pub(crate) bus: Option<Arc<dyn EventBus>>,
+    pub(crate) extension: Option<Arc<dyn Any + Send + Sync>>,
     pub(crate) config: RuntimeConfig,
     pub(crate) options: RuntimeOptions,
     pub(crate) factories: BTreeMap<String, Factory>,
@@ -55,6 +57,10 @@ impl DatabaseParts {
 #[cfg(feature = "http")]
 pub(crate) type RouterLayer = Arc<dyn Fn(axum::Router) -> axum::Router + Send + Sync>;
 
+/// A further condition of `/readyz`.
+#[cfg(feature = "http")]
+pub(crate) type Condition = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+
 /// The parts from which the servers are started.
 #[cfg(feature = "http")]
 #[derive(Clone, Default)]
@@ -62,6 +68,9 @@ pub(crate) struct HttpParts {
     pub(crate) config: Option<HttpConfig>,
     pub(crate) options: umbel_http::HttpOptions,
     pub(crate) metrics: Option<umbel_http::Metrics>,
+    pub(crate) conditions: Vec<(&'static str, Condition)>,
+    /// The addresses to try if a module has routes, and `config` is `None`.
+    pub(crate) default_addresses: Vec<String>,
     pub(crate) layer: Option<RouterLayer>,
     /// The value of
     /// [`RuntimeBuilder::http_shutdown_delay`](crate::RuntimeBuilder::http_shutdown_delay), if it

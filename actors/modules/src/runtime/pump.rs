@@ -2,21 +2,22 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tracing::{Instrument, Span};
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, ChildSpec, Message, Myself, Reply,
-    Shutdown,
+    Shutdown, TraceContext,
 };
 
 use crate::context::ModuleContext;
-use crate::events::{EventSource, Occurrence, handling};
+use crate::events::{Attendance, HandlerSubscription, Inbox, Running, Traced, handling};
 use crate::module::panicked;
 use crate::registration::Handler;
 
@@ -24,9 +25,8 @@ use crate::registration::Handler;
 #[derive(Clone)]
 pub(super) struct SharedSubscription {
     /// `None` once the module has stopped for good.
-    events: Arc<Mutex<Option<Box<dyn EventSource>>>>,
-    /// Number of lost events that have been logged and counted.
-    lost: Arc<AtomicU64>,
+    events: Arc<Mutex<Option<HandlerSubscription>>>,
+    inbox: Arc<Inbox>,
     /// True once it has been unsubscribed.
     has_ended: watch::Sender<bool>,
     /// True if the next instance does not take the subscription over.
@@ -34,10 +34,10 @@ pub(super) struct SharedSubscription {
 }
 
 impl SharedSubscription {
-    pub(super) fn new(events: Box<dyn EventSource>) -> Self {
+    pub(super) fn new(events: HandlerSubscription) -> Self {
         Self {
+            inbox: events.inbox.clone(),
             events: Arc::new(Mutex::new(Some(events))),
-            lost: Arc::default(),
             has_ended: watch::Sender::new(false),
             is_orphaned: Arc::default(),
         }
@@ -57,7 +57,7 @@ impl SharedSubscription {
     }
 
     pub(super) fn lost(&self) -> u64 {
-        self.lost.load(Ordering::Relaxed)
+        self.inbox.record_losses()
     }
 }
 
@@ -85,10 +85,14 @@ pub(super) struct Pump {
 }
 
 #[derive(Message)]
-pub(super) struct Take(Occurrence, Reply<()>);
+pub(super) struct Take(Traced, Running, Reply<()>);
 
 impl Pump {
     pub(super) fn child(self, number: usize) -> ChildSpec<()> {
+        self.subscription.inbox.set_module(self.context.name());
+        if self.context.is_optional() {
+            self.subscription.inbox.make_optional();
+        }
         let name = self.context.actor_name(&format!("on/{}/{number}", self.topic));
         let (system, longest) = (self.context.system().clone(), self.context.options().event);
         let child = system.child(name, move || (self.clone(), ()));
@@ -97,7 +101,7 @@ impl Pump {
 
     /// Forwards events to the actor while its instance serves. The subscription stays locked during
     /// that time, so that no two instances take the same event.
-    async fn forward_events(self, to: Address<Take>) {
+    async fn forward_events(self, to: Address<Take>, _attendance: Attendance) {
         let mut intake = self.intake.clone();
         let longest = self.context.options().event.saturating_add(Duration::from_secs(5));
         loop {
@@ -108,24 +112,28 @@ impl Pump {
             let mut subscription = self.subscription.events.lock().await;
             let _busy = BusyGuard::new(&self.busy);
             loop {
-                let Some(events) = subscription.as_mut() else { return };
+                let Some(events) = subscription.as_ref().map(|it| &it.inbox) else { return };
                 let now = *intake.borrow_and_update();
                 let event = match self.topic_intake(now) {
                     Intake::Paused => break,
                     Intake::All => tokio::select! {
                         biased;
-                        _ = intake.changed() => continue,
+                        changed = intake.changed() => match changed {
+                            Ok(()) => continue,
+                            // The instance has been dropped.
+                            Err(_) => return,
+                        },
                         event = events.next() => event,
                     },
-                    Intake::Drain => events.next().now_or_never().flatten(),
+                    Intake::Drain => events.try_next(),
                 };
-                self.record_lost(events.lost());
-                let Some(event) = event else {
+                events.record_losses();
+                let Some((event, running)) = event else {
                     *subscription = None;
                     self.subscription.has_ended.send_replace(true);
                     return;
                 };
-                match to.ask_within(longest, |reply| Take(event, reply)).await {
+                match to.ask_within(longest, |reply| Take(event, running, reply)).await {
                     // After a timeout the handler is still blocked. The next event waits behind it
                     // in the mailbox.
                     Ok(()) | Err(AskError::TimedOut(_)) => {}
@@ -146,15 +154,15 @@ impl Pump {
         }
     }
 
-    /// Records the total number of lost events, and logs and counts the new ones.
-    fn record_lost(&self, lost: u64) {
-        let more = lost - self.subscription.lost.swap(lost, Ordering::Relaxed);
-        if more > 0 {
-            let (module, topic) = (self.context.name().to_owned(), self.topic);
-            tracing::warn!(target: "umbel::module", module, topic, more, "events were lost because their handler is too slow");
-            let labels = [("module", module), ("topic", topic.to_owned())];
-            metrics::counter!("umbel_module_events_lost_total", &labels).increment(more);
-        }
+    /// Returns the span in which the handler continues the trace of an event's publisher.
+    fn span(&self, trace: Option<&TraceContext>) -> Span {
+        let Some((traces, trace)) = self.context.system().traces().zip(trace) else {
+            return Span::none();
+        };
+        let (module, topic) = (self.context.name(), self.topic);
+        let span = tracing::info_span!(target: "umbel::message", parent: None, "event", otel.name = topic, otel.kind = "consumer", module, topic);
+        traces.go_on(&span, trace);
+        span
     }
 }
 
@@ -186,21 +194,23 @@ impl Actor for Pump {
         (): (),
     ) -> Result<JoinSet<()>, ActorProcessingErr> {
         let mut forwarding = JoinSet::new();
-        forwarding.spawn(self.clone().forward_events(myself.address()));
+        forwarding
+            .spawn(self.clone().forward_events(myself.address(), self.subscription.inbox.attend()));
         Ok(forwarding)
     }
 
     async fn handle(
         &self,
         _: ActorRef<Take>,
-        Take(event, reply): Take,
+        Take(Traced { event, trace }, running, reply): Take,
         _: &mut JoinSet<()>,
     ) -> Result<(), ActorProcessingErr> {
         let within = self.context.options().event;
         // Catch a panic, so that it fails only this event. If the actor ended, its restart would
         // count towards the module's restart limit.
         let handled = AssertUnwindSafe(handling(self.topic, async { (self.handler)(event).await }));
-        let handled = handled.catch_unwind();
+        let span = self.span(trace.as_ref());
+        let handled = handled.catch_unwind().instrument(span.clone());
         let why = match timeout(within, handled).await {
             Ok(Ok(Ok(()))) => None,
             Ok(Ok(Err(why))) => Some(why.to_string()),
@@ -209,8 +219,10 @@ impl Actor for Pump {
         };
         if let Some(why) = why {
             let (module, topic) = (self.context.name(), self.topic);
+            let _entered = span.enter();
             tracing::warn!(target: "umbel::module", module, topic, %why, "failed to handle an event");
         }
+        running.finish();
         reply.send(());
         Ok(())
     }

@@ -9,15 +9,17 @@ use umbel_http::Retired;
 #[derive(Default)]
 pub(super) struct PendingRequests {
     #[cfg(feature = "http")]
-    pub(super) retired: Option<Retired>,
+    pub(super) retired: Vec<Retired>,
 }
 
 impl PendingRequests {
-    /// Waits until the requests have finished. Returns `false` if some have not by `until`.
+    /// Waits until the requests and their WebSockets have finished. Returns `false` if some have not by `until`.
     pub(super) async fn finish(&self, until: Instant) -> bool {
         #[cfg(feature = "http")]
-        if let Some(retired) = &self.retired {
-            return retired.idle(until.saturating_duration_since(Instant::now())).await;
+        for retired in &self.retired {
+            if !retired.idle(until.saturating_duration_since(Instant::now())).await {
+                return false;
+            }
         }
         let _ = until;
         true

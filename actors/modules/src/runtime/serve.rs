@@ -1,5 +1,6 @@
 //! The start of a runtime's HTTP servers, and the answer of `/readyz`.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use axum::middleware::from_fn_with_state;
@@ -7,11 +8,28 @@ use umbel_http::{HttpOptions, HttpServer, Readiness, Routes};
 
 use super::admin;
 use super::admin_token::AdminToken;
-use super::parts::HttpParts;
+use super::parts::{Condition, HttpParts};
 use super::shared::Shared;
-use crate::error::StartRuntimeError;
+use crate::config::HttpConfig;
+use crate::error::{LoadError, StartRuntimeError};
 
 impl Shared {
+    /// Starts an application's default server for a module with routes, unless one runs.
+    pub(super) async fn serve_by_default(self: &Arc<Self>, module: &str) -> Result<(), LoadError> {
+        let mut outcome = Ok(());
+        for address in &self.http_parts.default_addresses {
+            if self.http.addresses().is_empty() {
+                let config = Some(HttpConfig::new(address));
+                outcome = self.serve(HttpParts { config, ..self.http_parts.clone() }).await;
+            }
+        }
+        outcome.map_err(|why| LoadError::Start {
+            module: module.to_owned(),
+            why: why.to_string(),
+            source: None,
+        })
+    }
+
     /// Starts the configured servers.
     pub(super) async fn serve(self: &Arc<Self>, parts: HttpParts) -> Result<(), StartRuntimeError> {
         let Some(config) = parts.config else { return Ok(()) };
@@ -25,12 +43,19 @@ impl Shared {
             }
             None => None,
         };
-        self.http.routes().set_incomplete(true);
+        self.http.routes().set_incomplete(!self.is_started.load(Ordering::Acquire));
         let (for_readiness, for_admin) = (Arc::downgrade(self), Arc::downgrade(self));
         let mut server = HttpServer::builder(self.http.routes())
             .listen(config.listen.as_str())
             .options(options.clone())
-            .ready(move || readiness(for_readiness.clone()));
+            .ready(move || {
+                let add =
+                    |all: Readiness, (name, check): &(&str, Condition)| all.part(*name, check());
+                readiness(
+                    for_readiness.clone(),
+                    parts.conditions.iter().fold(Readiness::new(), add),
+                )
+            });
         if let Some(metrics) = parts.metrics {
             server = server.metrics(metrics);
         }
@@ -55,12 +80,12 @@ impl Shared {
 }
 
 /// Checks the readiness of the runtime, its modules and its database.
-async fn readiness(runtime: Weak<Shared>) -> Readiness {
+async fn readiness(runtime: Weak<Shared>, so_far: Readiness) -> Readiness {
     let Some(runtime) = runtime.upgrade() else {
         return Readiness::new().unready("runtime", "it has stopped");
     };
-    let mut readiness = Readiness::new().part("runtime", runtime.is_ready());
-    for health in runtime.table.health().await {
+    let mut readiness = so_far.part("runtime", runtime.is_ready());
+    for health in runtime.table.health_of(|instance| !instance.context.is_optional()).await {
         readiness = readiness.part(health.module, health.why.map_or(Ok(()), Err));
     }
     #[cfg(feature = "database")]

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use umbel_actors::__private::stages::Deadline;
 use umbel_actors::SupervisorRef;
 
 #[cfg(feature = "http")]
@@ -38,7 +38,7 @@ pub(super) struct Shared {
     /// True once all modules from the builder have started.
     pub(super) is_started: AtomicBool,
     /// The deadline of the shutdown, once one has begun.
-    pub(super) stopping: watch::Sender<Option<Instant>>,
+    pub(super) stopping: watch::Sender<Option<Deadline>>,
     /// The way in which the runtime stopped, once it has.
     pub(super) ended: watch::Sender<Option<Ended>>,
     /// True if the runtime created the system, and stops it at the end.
@@ -48,6 +48,8 @@ pub(super) struct Shared {
     pub(super) owns_database: bool,
     #[cfg(feature = "http")]
     pub(super) http: Http,
+    #[cfg(feature = "http")]
+    pub(super) http_parts: super::parts::HttpParts,
 }
 
 impl Shared {

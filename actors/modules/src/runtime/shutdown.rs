@@ -3,40 +3,182 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use futures_util::future::{BoxFuture, join_all};
+use tokio::time::{Instant, timeout, timeout_at};
+use umbel_actors::__private::after;
+use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 
 use super::shared::Shared;
 use crate::phase::Phase;
 use crate::view::Ended;
 
-/// Maximum time for the last steps of a shutdown, when all modules have been stopped.
+/// The least time for the last steps of [`Runtime::shutdown`](super::Runtime::shutdown), when all modules have stopped.
 const FINAL_STOP_WITHIN: Duration = Duration::from_secs(5);
 
-impl Shared {
-    /// Shuts the runtime down by the deadline that [`Runtime::shutdown`](super::Runtime::shutdown)
-    /// has set. Returns `false` if something had to be cut off.
-    pub(super) async fn shut_down(self: &Arc<Self>) -> bool {
-        let mut stopping = self.stopping.subscribe();
-        let mut has_finished = true;
-        loop {
-            let end = stopping.borrow_and_update().unwrap_or_else(Instant::now);
-            tokio::select! {
-                biased;
-                _ = stopping.wait_for(|latest| latest.is_some_and(|latest| latest < end)) => {
-                    // The deadline was moved forward, for example by a second signal. Start again
-                    // with the new one.
-                    has_finished = false;
+/// The time after a runtime's shutdown at which stored work goes on, unless the system ends too.
+const RESUME_AFTER: Duration = Duration::from_secs(1);
+
+impl Staged for Shared {
+    fn stages(&self) -> &'static [Stage] {
+        &[Stage::Unready, Stage::Requests, Stage::Work, Stage::Hooks, Stage::Close]
+    }
+
+    fn stop(self: Arc<Self>, stage: Stage, deadline: Deadline) -> BoxFuture<'static, Vec<String>> {
+        Box::pin(async move {
+            match stage {
+                Stage::Unready => {
+                    #[cfg(feature = "http")]
+                    self.http
+                        .announce_shutdown(umbel_actors::Signal::Terminate, deadline.left())
+                        .await;
                 }
-                have_finished = self.stop_all(end) => {
-                    has_finished &= have_finished;
-                    break;
+                Stage::Close => self.close(deadline.left()).await,
+                _ => {
+                    self.begin_shutdown(deadline);
+                    self.run_stage(stage).await;
                 }
             }
+            self.resources.losses.all()
+        })
+    }
+
+    fn is_caller(&self) -> bool {
+        self.table.all().iter().any(|loaded| loaded.is_caller(&self.resources.system))
+    }
+}
+
+impl Shared {
+    /// Sets the deadline of a shutdown of the runtime alone, in which the hooks have the last quarter.
+    pub(super) fn begin_shutdown_within(&self, within: Duration) -> Deadline {
+        let end = after(within);
+        let deadline = Deadline { work: after(within / 4 * 3), hooks: end, end };
+        self.begin_shutdown(deadline);
+        deadline
+    }
+
+    /// Sets the deadline, unless there is an earlier one.
+    fn begin_shutdown(&self, deadline: Deadline) {
+        self.resources.losses.begin();
+        self.stopping.send_modify(|stopping| {
+            *stopping = Some(stopping.map_or(deadline, |before| before.min(deadline)));
+        });
+    }
+
+    /// Runs the stages for the runtime alone. Returns `false` if something had to be cut off.
+    pub(super) async fn shut_down(self: &Arc<Self>, deadline: Deadline) -> bool {
+        let system = &self.resources.system;
+        self.run_stage(Stage::Requests).await;
+        // Jobs may need the modules' services.
+        let jobs = system.staged(Stage::StoredWork);
+        let late_jobs = system.run_stage(Stage::StoredWork, deadline).await;
+        self.run_stage(Stage::Work).await;
+        self.run_stage(Stage::Hooks).await;
+        let mut is_clean = late_jobs.is_empty() && self.resources.losses.all().is_empty();
+        if self.owns_system {
+            is_clean &= system.shutdown(deadline.left().max(FINAL_STOP_WITHIN)).await.is_clean();
+        } else if jobs.is_empty() {
+            self.close(FINAL_STOP_WITHIN).await;
+        } else {
+            #[cfg(feature = "http")]
+            self.http.stop_admin(FINAL_STOP_WITHIN).await;
+            // Durable actors may use the runtime's database, so it stays open until the system ends.
+            let system = system.clone();
+            tokio::spawn(async move {
+                if timeout(RESUME_AFTER, system.stopped()).await.is_err() && !system.is_ending() {
+                    jobs.iter().for_each(|jobs| jobs.resume());
+                }
+            });
+        }
+        is_clean
+    }
+
+    /// Runs a stage that [`Self::begin_shutdown`] has given a deadline. It may be repeated.
+    async fn run_stage(self: &Arc<Self>, stage: Stage) {
+        let _guard = self.changing.lock().await;
+        let mut stopping = self.stopping.subscribe();
+        while self.ended.borrow().is_none() || stage == Stage::Requests {
+            let Some(deadline) = *stopping.borrow_and_update() else { return };
+            let work = async {
+                match stage {
+                    Stage::Requests => self.finish_requests(deadline.work).await,
+                    Stage::Work => drop(timeout_at(deadline.work, self.until_idle(deadline)).await),
+                    _ => self.stop_modules(deadline).await,
+                }
+            };
+            tokio::select! {
+                biased;
+                // The deadline was moved forward, for example by a second signal.
+                _ = stopping.wait_for(|latest| *latest != Some(deadline)) => {}
+                () = work => return,
+            }
+        }
+    }
+
+    /// Stops the HTTP server for the modules' routes, and waits for their tasks.
+    async fn finish_requests(&self, until: Instant) {
+        let instances = self.table.instances();
+        // Tell all instances now, so that handlers can end responses that would not end by themselves.
+        for instance in &instances {
+            instance.context.phases().begin(Phase::Retiring);
+        }
+        #[cfg(feature = "http")]
+        if !self.http.stop_modules(until).await {
+            self.resources.losses.add("the HTTP server (requests were cut off)".to_owned());
+        }
+        for instance in &instances {
+            instance.finish_tasks(until).await;
+        }
+    }
+
+    /// Waits until no module has a call or an event, so that none needs a module that has stopped.
+    async fn until_idle(&self, deadline: Deadline) {
+        let (bus, instances) = (&self.resources.bus, self.table.instances());
+        bus.stop_receiving();
+        // Other nodes and timers may never stop calling.
+        let calls_end = after(deadline.work.saturating_duration_since(Instant::now()) / 4);
+        loop {
+            let left = calls_end.saturating_duration_since(Instant::now());
+            let mut calls = Vec::new();
+            for instance in &instances {
+                calls.extend(instance.views.iter().map(|view| view.until_idle(left)));
+            }
+            let published = bus.published();
+            join_all(calls).await;
+            bus.until_quiet().await;
+            if published == bus.published() || left.is_zero() {
+                return;
+            }
+        }
+    }
+
+    /// Stops all modules in reverse order of their start, and then their supervisor.
+    async fn stop_modules(&self, Deadline { work, hooks, .. }: Deadline) {
+        let losses = &self.resources.losses;
+        for instance in self.table.instances().into_iter().rev() {
+            // An idle module needs a moment too, also if another one has used up the time for work.
+            let until = work.max(after(hooks.saturating_duration_since(Instant::now()) / 20));
+            if timeout_at(hooks, self.stop_module(instance.name(), until)).await.is_err() {
+                instance.context.record_loss("it did not stop in time");
+            }
+        }
+        if !self
+            .supervisor
+            .stop_within(hooks.saturating_duration_since(Instant::now()))
+            .await
+            .is_clean()
+        {
+            losses.add(format!("runtime '{}' (some of its actors were killed)", self.name));
         }
         self.table.clear();
-        // Stop the admin API last, because the shutdown may have been requested through it.
+        self.resources.bus.take_losses().into_iter().for_each(|line| losses.add(line));
+        self.record_end(Ended::ShutDown);
+    }
+
+    /// Stops the admin API, and closes the database if the runtime has opened it.
+    async fn close(&self, within: Duration) {
         #[cfg(feature = "http")]
-        self.http.stop_admin(FINAL_STOP_WITHIN).await;
+        self.http.stop_admin(within.min(FINAL_STOP_WITHIN)).await;
+        let _ = within;
         #[cfg(feature = "database")]
         if self.owns_database
             && let Some(database) = self.resources.database.get()
@@ -44,63 +186,32 @@ impl Shared {
         {
             tracing::warn!(target: "umbel::module", %why, "failed to close the database cleanly");
         }
-        if self.owns_system {
-            self.resources.system.shutdown(FINAL_STOP_WITHIN).await;
-        }
-        has_finished
-    }
-
-    /// Stops the HTTP server for the modules' routes, all modules in reverse order of their start,
-    /// and their supervisor. Returns `false` if something had to be cut off at `end`. This method
-    /// may be called again after it was cancelled.
-    async fn stop_all(self: &Arc<Self>, end: Instant) -> bool {
-        let now = Instant::now();
-        // The last quarter of the time is for the modules' hooks.
-        let until = now + 3 * end.saturating_duration_since(now) / 4;
-        let mut has_finished = true;
-        // Tell all instances now, so that handlers can end responses that would not end by
-        // themselves.
-        for loaded in self.table.all().iter() {
-            loaded.current().context.phases().begin(Phase::Retiring);
-        }
-        #[cfg(feature = "http")]
-        {
-            has_finished &= self.http.stop_modules(until).await;
-        }
-        let names: Vec<_> = self.table.all().iter().map(|loaded| loaded.name.clone()).collect();
-        for module in names.iter().rev() {
-            let stopped = timeout_at(end, self.stop(module, until)).await;
-            has_finished &= stopped.unwrap_or(false);
-        }
-        self.record_end(Ended::ShutDown);
-        let left = end.saturating_duration_since(Instant::now());
-        has_finished & self.supervisor.stop_within(left).await.is_clean()
     }
 
     /// Waits until the runtime's supervisor has ended, and then clears the table of loaded modules.
     pub(super) async fn clean_up_when_stopped(self: Arc<Self>) {
         self.supervisor.ended().await;
-        if self.record_end(Ended::Failed) {
-            tracing::error!(target: "umbel::module", runtime = %self.name, "the runtime has stopped: its modules failed too often, or its system was shut down");
+        // A shutdown that has begun records the end itself, unless it is cut off.
+        if self.stopping.borrow().is_none() {
+            self.record_end(Ended::Failed);
+            tracing::error!(target: "umbel::module", runtime = %self.name, "the runtime has stopped: its modules failed too often, or its supervisor was stopped");
+            // Running changes of the modules notice that the runtime has stopped.
+            self.begin_shutdown(Deadline::after(Duration::ZERO));
         }
-        // Running changes of the modules notice that the runtime has stopped.
-        self.stopping.send_modify(|stopping| {
-            stopping.get_or_insert_with(Instant::now);
-        });
         let _guard = self.changing.lock().await;
         for loaded in self.table.all().iter() {
+            self.resources
+                .losses
+                .add(format!("module '{}' (it did not stop in order)", loaded.name));
             loaded.current().withdraw().await;
             self.unmount(loaded);
         }
         self.table.clear();
+        self.record_end(Ended::ShutDown);
     }
 
-    /// Records how the runtime stopped. Returns `false` if that was already recorded.
-    fn record_end(&self, how: Ended) -> bool {
-        self.ended.send_if_modified(|ended| {
-            let is_first = ended.is_none();
-            ended.get_or_insert(how);
-            is_first
-        })
+    /// Records how the runtime stopped, unless that is recorded already.
+    fn record_end(&self, how: Ended) {
+        self.ended.send_modify(|ended| _ = ended.get_or_insert(how));
     }
 }

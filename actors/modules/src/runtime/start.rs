@@ -1,9 +1,9 @@
 //! The start of a runtime.
 
 use std::sync::Arc;
-#[cfg(feature = "database")]
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -20,17 +20,27 @@ use super::table::ModuleTable;
 use super::unloading::Unloading;
 use crate::config::unknown_services;
 use crate::error::{LoadError, StartRuntimeError};
-use crate::events::LocalEvents;
+use crate::events::{LocalEvents, RuntimeBus};
+use crate::losses::Losses;
 use crate::module::SharedModule;
 use crate::resources::Resources;
 use crate::settings::Settings;
+
+/// The least time between two attempts to load an optional module.
+const RETRY_MIN: Duration = Duration::from_millis(100);
 
 impl Runtime {
     /// Starts the supervisor, the servers and the database, and then loads the modules in this order.
     pub(crate) async fn start(
         parts: Parts,
+        handle: &OnceLock<Self>,
         modules: Vec<SharedModule>,
     ) -> Result<Self, StartRuntimeError> {
+        if parts.extension.is_none()
+            && (parts.config.app.is_some() || parts.config.cluster.is_some())
+        {
+            tracing::warn!(target: "umbel::module", "the sections `app` and `cluster` have no effect: only an `App` reads them");
+        }
         let owns_system = parts.system.is_none();
         let system = parts.system.unwrap_or_else(|| System::new(parts.name.as_str()));
         // With a directory or modules elsewhere, there may be services that are unknown here.
@@ -41,12 +51,16 @@ impl Runtime {
             services = services.directory(directory);
         }
         let Intensity { restarts, period } = parts.options.module_intensity;
-        let supervisor = Supervisor::new(format!("runtime/{}", parts.name), Strategy::RestForOne)
+        let supervisor = Supervisor::new(format!("runtime/{}", parts.name), Strategy::OneForOne)
             .intensity(restarts, period);
         let supervisor = system.supervise(supervisor).await?;
+        let bus = parts.bus.unwrap_or_else(|| Arc::new(LocalEvents::new(&system)));
         let resources = Arc::new(Resources {
             services: services.build(),
-            bus: parts.bus.unwrap_or_else(|| Arc::new(LocalEvents::new(&system))),
+            bus: RuntimeBus::new(bus, &system),
+            holds_routes: Arc::new(AtomicBool::new(parts.extension.is_some())),
+            extension: parts.extension,
+            losses: Losses::default(),
             system,
             settings: Settings::new(parts.config),
             options: parts.options,
@@ -73,9 +87,13 @@ impl Runtime {
             owns_database: parts.database.open.is_none(),
             #[cfg(feature = "http")]
             http: Http::new(&parts.http),
+            #[cfg(feature = "http")]
+            http_parts: parts.http.clone(),
         });
         shared.resources.system.publish_view("modules", Arc::<Shared>::downgrade(&shared));
+        shared.resources.system.add_staged(Arc::<Shared>::downgrade(&shared));
         tokio::spawn(shared.clone().clean_up_when_stopped());
+        handle.get_or_init(|| Self { shared: shared.clone() });
         let mut starting = StartGuard::new(Self { shared: shared.clone() });
         // Start the server before the modules, so that `/readyz` already answers "not ready". Start it before
         // the database, because a port that is in use would otherwise leave a new database file behind.
@@ -95,13 +113,9 @@ impl Runtime {
                 return Err(why.into());
             }
         }
-        for module in modules {
-            let (name, loading) = (module.name().to_owned(), shared.clone());
-            let loaded = shared.change(&name, async move { loading.load(module).await }).await;
-            if let Err(why) = loaded.unwrap_or(Err(LoadError::Stopped)) {
-                starting.roll_back().await;
-                return Err(why.into());
-            }
+        if let Err(why) = shared.load_all(modules).await {
+            starting.roll_back().await;
+            return Err(why.into());
         }
         if knows_all {
             let table = shared.table.all();
@@ -114,8 +128,57 @@ impl Runtime {
         }
         #[cfg(feature = "http")]
         shared.http.routes().set_incomplete(false);
-        shared.is_started.store(true, Ordering::Release);
         Ok(starting.finish())
+    }
+}
+
+impl Shared {
+    /// Loads the first modules in this order, and then begins their stored work.
+    async fn load_all(self: &Arc<Self>, modules: Vec<SharedModule>) -> Result<(), LoadError> {
+        let mut failed = Vec::new();
+        for module in modules {
+            let (name, loading) = (module.name().to_owned(), self.clone());
+            let is_optional = module.is_optional();
+            let loaded = self.change(&name, async move { loading.load(module).await }).await;
+            match loaded.unwrap_or(Err(LoadError::Stopped)) {
+                Err(why @ (LoadError::Start { .. } | LoadError::Missing { .. })) if is_optional => {
+                    tracing::warn!(target: "umbel::module", %why, "starting without an optional module, which is tried again");
+                    failed.push(name);
+                }
+                loaded => loaded?,
+            }
+        }
+        let _turn = self.begin_change(Vec::new).await.ok_or(LoadError::Stopped)?;
+        self.resources.bus.started();
+        for instance in self.table.instances() {
+            instance.check_parts().await?;
+        }
+        for instance in self.table.instances() {
+            instance.serve().await;
+        }
+        self.resources.holds_routes.store(false, Ordering::Release);
+        self.is_started.store(true, Ordering::Release);
+        for module in failed {
+            tokio::spawn(self.clone().load_eventually(module));
+        }
+        Ok(())
+    }
+
+    /// Tries to load an optional module until it runs or the runtime stops.
+    async fn load_eventually(self: Arc<Self>, module: String) {
+        for failures in 1..u32::MAX {
+            let pause = self.resources.options.module_backoff.ceiling(failures).max(RETRY_MIN);
+            // If the runtime stops meanwhile, the change is refused.
+            let _ = tokio::time::timeout(pause, self.stopping()).await;
+            let (shared, name) = (self.clone(), module.clone());
+            match self.change(&module, async move { shared.load(shared.make(&name)?).await }).await
+            {
+                None | Some(Ok(()) | Err(LoadError::Loaded { .. })) => return,
+                Some(Err(why)) => {
+                    tracing::warn!(target: "umbel::module", %why, "an optional module is still down");
+                }
+            }
+        }
     }
 }
 

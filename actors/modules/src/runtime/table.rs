@@ -7,6 +7,7 @@ use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 use umbel_services::{Failure, ServiceView};
 
+use super::instance::Instance;
 use super::loaded::Loaded;
 use crate::error::ReplaceError;
 use crate::module::SharedModule;
@@ -27,6 +28,20 @@ impl ModuleTable {
     /// Returns the loaded modules, in the order in which they were started.
     pub(super) fn all(&self) -> Arc<Vec<Arc<Loaded>>> {
         self.loaded.load_full()
+    }
+
+    /// Returns the instances that serve, in the same order.
+    pub(super) fn instances(&self) -> Vec<Arc<Instance>> {
+        self.all().iter().map(|loaded| loaded.current()).collect()
+    }
+
+    /// Returns an error if another module owns a part of this name.
+    pub(super) fn part_conflict(&self, module: &str, part: &str) -> Option<Failure> {
+        let other = self.instances().into_iter().find(|it| it.name() != module && it.owns(part))?;
+        Some(Failure::new(format!(
+            "module '{}' already has '{part}': register it once",
+            other.name()
+        )))
     }
 
     /// Returns a loaded module by its name.
@@ -81,7 +96,12 @@ impl ModuleTable {
     }
 
     pub(super) async fn health(&self) -> Vec<ModuleHealth> {
-        let table = self.all();
+        self.health_of(|_| true).await
+    }
+
+    pub(super) async fn health_of(&self, is_wanted: fn(&Instance) -> bool) -> Vec<ModuleHealth> {
+        let mut table = self.all().to_vec();
+        table.retain(|loaded| is_wanted(&loaded.current()));
         let checks = table.iter().map(|loaded| async {
             let why = loaded.current().health().await.err().map(|why| why.to_string());
             ModuleHealth { module: loaded.name.clone(), why }

@@ -39,7 +39,7 @@ impl Shared {
             tokio::select! {
                 biased;
                 () = self.stopping() => return Err(UnloadError::Stopped),
-                _ = self.stop(module, Instant::now() + self.resources.options.drain) => {}
+                () = self.stop_module(module, Instant::now() + self.resources.options.drain) => {}
             }
         }
         Ok(order.clone())

@@ -8,6 +8,7 @@ mod caller;
 mod config;
 #[cfg(feature = "database")]
 mod database;
+mod ending;
 mod events;
 #[cfg(feature = "http")]
 mod http;
@@ -19,6 +20,7 @@ mod reading;
 mod reconfigure;
 mod replace;
 mod required;
+mod restarts;
 #[cfg(feature = "http")]
 mod retire;
 #[cfg(feature = "database")]

@@ -1,19 +1,26 @@
-//! Requests that are cut off when their instance is stopped.
+//! The end of requests, event streams and WebSockets when their instance is stopped.
 
 use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
-use axum::http::{StatusCode, header};
+use axum::http::{Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use futures_util::future::BoxFuture;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Fuse};
 use hyper::body::{Frame, SizeHint};
+use tokio::time::timeout;
+use umbel_http::__private::UpgradeEnd;
 use umbel_http::Problem;
 
 use crate::phase::{Phase, Phases};
+
+/// Time in which the handlers of a retiring instance can send their last events and messages.
+const GRACE: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
     /// The phases of the instance whose HTTP request this task handles. They are task-local because
@@ -27,8 +34,14 @@ pub(in crate::runtime) fn is_handling(phases: &Phases) -> bool {
 }
 
 /// Handles a request, but answers 503 if its instance is cut off before the response begins.
-pub(super) async fn unless_cut_off(phases: Phases, request: Request, next: Next) -> Response {
-    let response = tokio::select! {
+pub(super) async fn unless_cut_off(
+    phases: Phases,
+    drain: Duration,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_get = request.method() == Method::GET;
+    let mut response = tokio::select! {
         biased;
         response = HANDLING.scope(phases.clone(), next.run(request)) => response,
         () = phases.until(Phase::CutOff) => {
@@ -37,21 +50,41 @@ pub(super) async fn unless_cut_off(phases: Phases, request: Request, next: Next)
             return ([(header::RETRY_AFTER, "1")], problem).into_response();
         }
     };
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        let end = UpgradeEnd::new(after_grace(phases.clone(), drain), cut_off(phases));
+        response.extensions_mut().insert(end);
+        return response;
+    }
     // A body of known length is already complete and does not need the instance.
     if response.body().size_hint().exact().is_some() {
         return response;
     }
-    response.map(|body| {
-        let cut_off = Box::pin(async move { phases.until(Phase::CutOff).await });
-        Body::new(AbortableBody { body, cut_off })
+    // A client repeats a GET when its events end. The events of a POST, such as a model's answer, are
+    // one result, which must not look complete if it is not.
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    let is_feed = is_get && kind.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
+    let end = if is_feed { after_grace(phases, drain) } else { cut_off(phases) };
+    response.map(|body| Body::new(AbortableBody { body, end: end.fuse(), is_feed }))
+}
+
+fn after_grace(phases: Phases, drain: Duration) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        phases.until(Phase::Retiring).await;
+        let _ = timeout(GRACE.min(drain / 2), phases.until(Phase::CutOff)).await;
     })
+}
+
+fn cut_off(phases: Phases) -> BoxFuture<'static, ()> {
+    Box::pin(async move { phases.until(Phase::CutOff).await })
 }
 
 /// A response body that ends with an error when its instance is cut off, so that the client can see
 /// that it is incomplete.
 struct AbortableBody {
     body: Body,
-    cut_off: BoxFuture<'static, ()>,
+    end: Fuse<BoxFuture<'static, ()>>,
+    /// True for server-sent events that the client can resume. They end earlier, without an error.
+    is_feed: bool,
 }
 
 /// The error of a response whose instance was stopped before its end.
@@ -74,8 +107,11 @@ impl HttpBody for AbortableBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        if self.cut_off.as_mut().poll(context).is_ready() {
-            return Poll::Ready(Some(Err(axum::Error::new(CutOff))));
+        if self.end.poll_unpin(context).is_ready() {
+            self.body = Body::empty();
+            if !self.is_feed {
+                return Poll::Ready(Some(Err(axum::Error::new(CutOff))));
+            }
         }
         Pin::new(&mut self.body).poll_frame(context)
     }

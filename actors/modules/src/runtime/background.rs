@@ -1,0 +1,149 @@
+//! The children that supervise a module's tasks, and its parts from other crates.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use umbel_actors::{Actor, ActorProcessingErr, ActorRef, ChildSpec, Message, Myself};
+use umbel_services::Failure;
+
+use super::lifecycle::InstanceStatus;
+use crate::context::ModuleContext;
+use crate::module::catch_panic;
+use crate::part::Part;
+use crate::registration::Work;
+
+/// The time for which the restart of a module waits for the stored work of a part.
+const PAUSE_WITHIN: Duration = Duration::from_secs(1);
+
+#[derive(Message)]
+pub(super) struct Failed(Failure);
+
+/// Runs a background task from the time its instance serves.
+#[derive(Clone)]
+pub(super) struct Task {
+    pub(super) name: String,
+    pub(super) work: Work,
+    pub(super) context: ModuleContext,
+    pub(super) status: Arc<InstanceStatus>,
+    /// The task has a receiver while it runs.
+    pub(super) running: watch::Sender<()>,
+}
+
+impl Task {
+    pub(super) fn child(self) -> ChildSpec<()> {
+        let context = self.context.clone();
+        let name = context.actor_name(&format!("task/{}", self.name));
+        let child = context.system().child(name, move || (self.clone(), ()));
+        child.backoff(context.options().module_backoff).with_handle(())
+    }
+
+    async fn run(self) -> Result<(), Failure> {
+        self.status.until_serving().await;
+        let _running = self.running.subscribe();
+        if self.context.is_retiring() {
+            return Ok(());
+        }
+        match catch_panic(async { (self.work)(self.context.clone()).await }).await {
+            Err(why) if self.context.is_retiring() => {
+                self.context.record_loss(format_args!("task '{}' failed: {why}", self.name));
+                Ok(())
+            }
+            result => result,
+        }
+    }
+}
+
+impl Actor for Task {
+    type Msg = Failed;
+    type State = JoinSet<()>;
+    type Arguments = ();
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Failed>,
+        (): (),
+    ) -> Result<JoinSet<()>, ActorProcessingErr> {
+        Ok(fail_with(&myself, self.clone().run()))
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<Failed>,
+        Failed(why): Failed,
+        _: &mut JoinSet<()>,
+    ) -> Result<(), ActorProcessingErr> {
+        Err(why.to_string().into())
+    }
+}
+
+/// Starts a part, and fails when the part does.
+#[derive(Clone)]
+pub(super) struct PartOwner {
+    pub(super) part: Arc<dyn Part>,
+    pub(super) status: Arc<InstanceStatus>,
+}
+
+impl PartOwner {
+    pub(super) fn child(self, context: &ModuleContext) -> ChildSpec<()> {
+        let name = context.actor_name(&self.part.name());
+        context.system().child(name, move || (self.clone(), ())).with_handle(())
+    }
+}
+
+impl Actor for PartOwner {
+    type Msg = Failed;
+    type State = JoinSet<()>;
+    type Arguments = ();
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Failed>,
+        (): (),
+    ) -> Result<JoinSet<()>, ActorProcessingErr> {
+        let part = self.part.clone();
+        part.start().await.map_err(|why| format!("{}: {why}", part.name()))?;
+        if self.status.is_serving() && self.status.is_up() {
+            part.serve().await;
+        }
+        Ok(fail_with(&myself, async move { Err(part.failed().await) }))
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<Failed>,
+        Failed(why): Failed,
+        _: &mut JoinSet<()>,
+    ) -> Result<(), ActorProcessingErr> {
+        Err(why.to_string().into())
+    }
+
+    async fn post_stop(
+        &self,
+        _: ActorRef<Failed>,
+        _: &mut JoinSet<()>,
+    ) -> Result<(), ActorProcessingErr> {
+        // The module has failed. Its jobs would use up their attempts while its services are down.
+        if self.status.is_serving() {
+            let _ = timeout(PAUSE_WITHIN, self.part.pause()).await;
+        }
+        Ok(())
+    }
+}
+
+/// Spawns `work`, whose error fails the actor.
+fn fail_with(
+    actor: &ActorRef<Failed>,
+    work: impl Future<Output = Result<(), Failure>> + Send + 'static,
+) -> JoinSet<()> {
+    let (actor, mut tasks) = (actor.address(), JoinSet::new());
+    tasks.spawn(async move {
+        if let Err(why) = work.await {
+            // If this fails, the actor has already ended.
+            let _ = actor.tell(Failed(why)).await;
+        }
+    });
+    tasks
+}

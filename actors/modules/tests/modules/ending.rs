@@ -1,0 +1,123 @@
+//! The order in which modules end, alone and with their system.
+
+use std::future::pending;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+use umbel_modules::{Ended, Event, Failure, Module, ModuleContext, Registration, Runtime};
+use umbel_testkit::modules::{Log, Placed, until};
+
+const WITHIN: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Paid;
+
+impl Event for Paid {
+    const TOPIC: &'static str = "paid";
+}
+
+#[derive(Clone)]
+struct Parts(&'static str, Log, fn(&mut Registration, Log));
+
+impl Module for Parts {
+    fn name(&self) -> &str {
+        self.0
+    }
+
+    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        self.2(module, self.1.clone());
+        Ok(())
+    }
+
+    async fn on_shutdown(&self, _: &ModuleContext) -> Result<(), Failure> {
+        self.1.add(format!("stop {}", self.0));
+        Ok(())
+    }
+}
+
+/// Starts `payment` with these parts, and then `mail`, which logs each payment.
+async fn shop(log: &Log, parts: fn(&mut Registration, Log)) -> Runtime {
+    let payment = Parts("payment", log.clone(), parts);
+    let mail = Parts("mail", log.clone(), |module, log| {
+        module.on_event(move |Paid, _| {
+            log.add("mail".to_owned());
+            async { Ok(()) }
+        });
+    });
+    let shop = Runtime::builder("shop").module(move || payment.clone());
+    shop.module(move || mail.clone()).start().await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_that_queued_events_cause_are_handled_before_the_first_hook() {
+    for by_system in [false, true] {
+        let log = Log::default();
+        let runtime = shop(&log, |module, _| {
+            module.on_event(|_: Placed, context: ModuleContext| async move {
+                sleep(Duration::from_millis(50)).await;
+                context.events().publish(Paid).await?;
+                Ok(())
+            });
+        })
+        .await;
+        for order in 0..100 {
+            runtime.events().publish(Placed { order }).await.unwrap();
+        }
+        assert!(match by_system {
+            true => runtime.system().shutdown(WITHIN).await.is_clean(),
+            false => runtime.shutdown(WITHIN).await,
+        });
+        assert_eq!(log.take(), [vec!["mail"; 100], vec!["stop mail", "stop payment"]].concat());
+        assert_eq!(runtime.ended().await, Ended::ShutDown);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_finishes_its_work_at_a_reload_and_at_the_shutdown() {
+    let log = Log::default();
+    let runtime = shop(&log, |module, _| {
+        module.task("settle", |context| async move {
+            context.events().publish(Paid).await?;
+            context.retiring().await;
+            sleep(Duration::from_secs(8)).await;
+            context.events().publish(Paid).await?;
+            Ok(())
+        });
+    })
+    .await;
+    until("the task has begun", || log.all().len() == 1).await;
+    runtime.reload("payment").await.unwrap();
+    sleep(WITHIN).await;
+    assert_eq!(log.take(), ["mail", "mail", "mail", "stop payment"]);
+    assert!(runtime.shutdown(WITHIN).await);
+    assert_eq!(log.take(), ["mail", "stop mail", "stop payment"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_does_not_end_is_named_in_the_report_and_the_hooks_still_run() {
+    let log = Log::default();
+    let runtime = shop(&log, |module, _| _ = module.task("settle", |_| pending())).await;
+    sleep(WITHIN).await;
+    let report = runtime.system().shutdown(WITHIN).await;
+    assert_eq!(
+        report.failed,
+        ["module 'payment' (task 'settle' was cut off: let it return at `retiring`)"]
+    );
+    assert_eq!(log.take(), ["stop mail", "stop payment"]);
+    assert_eq!(runtime.system().final_report().await, report);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_can_shut_its_own_system_down() {
+    let runtime = shop(&Log::default(), |module, _| {
+        module.on_event(|_: Placed, context: ModuleContext| async move {
+            context.system().shutdown(WITHIN).await;
+            Ok(())
+        });
+    })
+    .await;
+    runtime.events().publish(Placed { order: 1 }).await.unwrap();
+    let report = runtime.system().final_report().await;
+    assert!(report.is_clean(), "{report}");
+}

@@ -1,0 +1,111 @@
+//! The modules that a failure affects.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use umbel_actors::supervision::Intensity;
+use umbel_modules::{
+    Failure, Module, ModuleContext, ModuleState, Registration, Runtime, RuntimeOptions,
+};
+use umbel_testkit::modules::Log;
+
+const LONG: Duration = Duration::from_secs(300);
+
+#[derive(Clone, Default)]
+struct Failing {
+    name: &'static str,
+    requires: &'static [&'static str],
+    is_optional: bool,
+    log: Log,
+    fail: Arc<Notify>,
+    cannot_start: Arc<AtomicBool>,
+}
+
+impl Module for Failing {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn requires(&self) -> &[&str] {
+        self.requires
+    }
+
+    fn is_optional(&self) -> bool {
+        self.is_optional
+    }
+
+    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        let fail = self.fail.clone();
+        module.intensity(0, LONG).task("poll", move |_| {
+            let failed = fail.clone().notified_owned();
+            async {
+                failed.await;
+                Err(Failure::new("the server is away"))
+            }
+        });
+        Ok(())
+    }
+
+    async fn on_startup(&self, _: &ModuleContext) -> Result<(), Failure> {
+        if self.cannot_start.load(SeqCst) {
+            return Err(Failure::new("the server is away"));
+        }
+        self.log.add(format!("+{}", self.name));
+        Ok(())
+    }
+
+    async fn on_shutdown(&self, _: &ModuleContext) -> Result<(), Failure> {
+        self.log.add(format!("-{}", self.name));
+        Ok(())
+    }
+}
+
+fn module(name: &'static str, requires: &'static [&'static str], log: &Log) -> Failing {
+    Failing { name, requires, log: log.clone(), ..Failing::default() }
+}
+
+/// Starts a runtime that tolerates one restart.
+async fn start(modules: &[Failing]) -> Runtime {
+    let module_intensity = Intensity { restarts: 1, period: LONG };
+    let options = RuntimeOptions { module_intensity, ..RuntimeOptions::default() };
+    let builder = Runtime::builder("shop").options(options);
+    let builder = modules.iter().cloned().fold(builder, |all, it| all.module(move || it.clone()));
+    builder.start().await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_restarts_only_the_dependents_in_order_and_counts_once() {
+    let log = Log::default();
+    let modules = [
+        module("a", &[], &log),
+        module("other", &[], &log),
+        module("b", &["a", "other"], &log),
+        module("c", &["a", "b"], &log),
+    ];
+    let runtime = start(&modules).await;
+    log.take();
+    modules[0].fail.notify_one();
+    sleep(LONG).await;
+    assert_eq!(log.take(), ["-a", "-c", "-b", "+a", "+b", "+c"]);
+    assert!(runtime.modules().iter().all(|it| it.state == ModuleState::Running));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_optional_module_may_stay_down_at_the_start_and_later() {
+    let log = Log::default();
+    let reports = Failing { is_optional: true, ..module("reports", &[], &log) };
+    reports.cannot_start.store(true, SeqCst);
+    let _runtime = start(&[reports.clone(), module("orders", &[], &log)]).await;
+    for before in ["+orders", "-reports"] {
+        sleep(LONG).await;
+        assert_eq!(log.take(), [before]);
+        reports.cannot_start.store(false, SeqCst);
+        sleep(LONG).await;
+        assert_eq!(log.take(), ["+reports"]);
+        reports.cannot_start.store(true, SeqCst);
+        reports.fail.notify_one();
+    }
+}
