@@ -1,18 +1,27 @@
 //! Events between the nodes of a cluster.
 
-use std::fmt;
+mod exchange;
+mod pacing;
+mod queue;
 
-use futures_util::future::BoxFuture;
+use std::fmt;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+
+use futures_util::future::{BoxFuture, join, poll_immediate};
 use serde::de::Visitor;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
-use tokio_util::task::AbortOnDropHandle;
-use umbel_actors::{Overflow, Subscription, System, Topic, codec};
+use umbel_actors::{Overflow, TraceContext, codec, wire};
+use umbel_cluster::__private::Tap;
 use umbel_cluster::{ClusterSubscription, ClusterTopic, Node, TopicError};
 use umbel_modules::{
     EventBus, EventError, EventOptions, EventSource, LocalEvents, Occurrence, Payload,
 };
+
+use self::pacing::Pacing;
+use self::queue::{Arrival, Queue};
 
 /// The prefix of the local topics that carry events to the handlers of the same process.
 const LOCAL_PREFIX: &str = "umbel.events/";
@@ -22,20 +31,31 @@ const LOCAL_PREFIX: &str = "umbel.events/";
 /// A subscriber receives the events of another node once that node has learned of the subscription.
 /// Events that are published while two nodes are not linked do not reach the other node.
 ///
-/// When the queue of a handler is full, publishers in the same process wait for it. Publishers on
-/// other nodes do not wait: the handler's queue drops the oldest event from other nodes.
+/// When the queue of a handler is full, publishers on all nodes wait for it. Other messages between
+/// the nodes are not delayed by that.
 #[derive(Clone)]
 pub struct ClusterEvents {
     node: Node,
     /// The events of this process for its own handlers, so that publishers can wait for them.
     local: LocalEvents,
+    /// Started at the first use.
+    pacing: Arc<OnceLock<Arc<Pacing>>>,
 }
 
 impl ClusterEvents {
     /// Returns the event bus of a node.
     #[must_use]
     pub fn new(node: &Node) -> Self {
-        Self { node: node.clone(), local: LocalEvents::with_prefix(node.system(), LOCAL_PREFIX) }
+        let local = LocalEvents::with_prefix(node.system(), LOCAL_PREFIX);
+        Self { node: node.clone(), local, pacing: Arc::default() }
+    }
+
+    fn pacing(&self, topic: &str) -> Result<&Arc<Pacing>, EventError> {
+        if let Some(pacing) = self.pacing.get() {
+            return Ok(pacing);
+        }
+        let pacing = Pacing::of(&self.node, &self.local).map_err(|why| topic_error(topic, &why))?;
+        Ok(self.pacing.get_or_init(|| pacing))
     }
 
     fn topic(&self, topic: &str) -> Result<ClusterTopic<Occurrence>, EventError> {
@@ -51,14 +71,21 @@ impl EventBus for ClusterEvents {
     ) -> BoxFuture<'a, Result<usize, EventError>> {
         Box::pin(async move {
             let marked = Occurrence(Payload::new(LocalEvent(event.0.clone())));
-            let published = self.topic(topic)?.publish(marked).await;
-            let published = published.map_err(|why| EventError::Unpublished {
-                topic: topic.to_owned(),
-                why: why.to_string(),
-            })?;
-            self.local.publish(topic, event).await?;
-            Ok(published.subscribers_here + published.nodes)
+            let to = self.topic(topic)?;
+            let pacing = self.pacing(topic)?;
+            let mut remote = pin!(pacing.publish(&to, marked));
+            let local = pacing.exchange.local.publish(topic, event);
+            let (local, reached) = match poll_immediate(&mut remote).await {
+                Some(Err(why @ EventError::Unpublished { .. })) => return Err(why),
+                Some(reached) => (local.await, reached),
+                None => join(local, remote).await,
+            };
+            local.and(reached)
         })
+    }
+
+    fn delivers_in_first_poll(&self) -> bool {
+        true
     }
 
     fn subscribe(&self, topic: &str, capacity: usize) -> Result<Box<dyn EventSource>, EventError> {
@@ -72,16 +99,25 @@ impl EventBus for ClusterEvents {
         options: &EventOptions,
     ) -> Result<Box<dyn EventSource>, EventError> {
         let local = self.local.subscribe_with(topic, options)?;
-        let cluster = self.topic(topic)?;
-        let subscribed = subscribe_all(&cluster).map_err(|why| topic_error(topic, &why))?;
-        let queue = Topic::new(topic);
-        let remote = queue.subscribe_with(options.capacity, Overflow::DropOldest);
-        let system = self.node.system().clone();
-        let forwarding = tokio::spawn(forward_from_other_nodes(system, cluster, subscribed, queue));
+        let pacing = self.pacing(topic)?.clone();
+        let remote = Arc::new(Queue::new(options));
+        pacing.exchange.add(topic, &remote);
+        let queue = remote.clone();
+        let traces = self.node.system().traces().cloned();
+        let tap = self.topic(topic)?.tap(move |from, event| {
+            if event.0.peek::<LocalEvent>().is_none() {
+                let trace = traces.as_deref().and_then(wire::current_trace);
+                let from = from.cloned().unwrap_or_default();
+                queue.push(Arrival { from, event: event.clone(), trace });
+            }
+        });
         Ok(Box::new(HandlerSource {
-            _forwarding: AbortOnDropHandle::new(forwarding),
+            tap: tap.map_err(|why| topic_error(topic, &why))?,
             local,
             remote,
+            prefers_remote: false,
+            trace: None,
+            _pacing: pacing,
         }))
     }
 }
@@ -122,43 +158,6 @@ impl<'de> Deserialize<'de> for Json {
     }
 }
 
-/// Subscribes to a topic for a reader that never blocks. Publishers wait when the queue is full, so
-/// no event is lost.
-fn subscribe_all(
-    topic: &ClusterTopic<Occurrence>,
-) -> Result<ClusterSubscription<Occurrence>, TopicError> {
-    topic.subscribe_with(umbel_actors::SUBSCRIPTION_CAPACITY, Overflow::Wait)
-}
-
-/// Forwards the events that other nodes have published.
-async fn forward_from_other_nodes(
-    system: System,
-    topic: ClusterTopic<Occurrence>,
-    mut subscribed: ClusterSubscription<Occurrence>,
-    to: Topic<Occurrence>,
-) {
-    loop {
-        while let Some(event) = subscribed.recv().await {
-            if event.0.peek::<LocalEvent>().is_none() {
-                to.publish(event);
-            }
-        }
-        // In a system that has stopped, each new subscription ends at once.
-        if system.is_stopping() {
-            return;
-        }
-        // The subscription was disconnected because the whole process was suspended for some
-        // seconds. Subscribe again.
-        match subscribe_all(&topic) {
-            Ok(again) => subscribed = again,
-            Err(why) => {
-                let topic = topic.name();
-                return tracing::error!(target: "umbel::module", topic, %why, "failed to subscribe again: events of other nodes are no longer received");
-            }
-        }
-    }
-}
-
 fn topic_error(topic: &str, why: &TopicError) -> EventError {
     EventError::Topic { topic: topic.to_owned(), why: why.to_string() }
 }
@@ -180,26 +179,61 @@ impl EventSource for ClusterSource {
     }
 }
 
-/// The subscription of an event handler: events of this process, whose publishers wait for room,
-/// and events of other nodes.
+/// The subscription of an event handler. It takes turns between the events of this process and
+/// those of other nodes.
 struct HandlerSource {
-    _forwarding: AbortOnDropHandle<()>,
+    tap: Tap<Occurrence>,
     local: Box<dyn EventSource>,
-    remote: Subscription<Occurrence>,
+    remote: Arc<Queue>,
+    prefers_remote: bool,
+    /// The trace of the latest event.
+    trace: Option<TraceContext>,
+    /// Answers the publishers, even if the bus is dropped.
+    _pacing: Arc<Pacing>,
 }
 
 impl EventSource for HandlerSource {
     fn next(&mut self) -> BoxFuture<'_, Option<Occurrence>> {
         Box::pin(async {
-            tokio::select! {
-                event = self.local.next() => event,
-                Some(event) = self.remote.recv() => Some(event),
-            }
+            let preferred = self.prefers_remote.then(|| self.remote.try_pop()).flatten();
+            let arrival = match preferred {
+                Some(arrival) => arrival,
+                None => tokio::select! {
+                    biased;
+                    event = self.local.next() => {
+                        if event.is_some() {
+                            self.prefers_remote = true;
+                            self.trace = self.local.take_trace();
+                            return event;
+                        }
+                        self.remote.try_pop()?
+                    }
+                    arrival = self.remote.pop() => arrival,
+                },
+            };
+            self.prefers_remote = false;
+            self.trace = arrival.trace;
+            Some(arrival.event)
         })
     }
 
     fn lost(&self) -> u64 {
-        self.local.lost() + self.remote.lost()
+        (self.local.lost() + self.remote.lost()).saturating_add(self.tap.missed())
+    }
+
+    fn take_trace(&mut self) -> Option<TraceContext> {
+        self.trace.take()
+    }
+
+    fn stop_receiving(&mut self) {
+        self.tap.withdraw();
+    }
+}
+
+impl Drop for HandlerSource {
+    /// Releases the publishers that wait.
+    fn drop(&mut self) {
+        self.remote.clear();
     }
 }
 
