@@ -33,6 +33,10 @@
 //! | [`Supervisor`], [`ChildSpec`] | restarting actors after a crash |
 //! | [`Topic`] | publish and subscribe |
 #![cfg_attr(
+    feature = "app",
+    doc = "| [`App`] | a whole application: its settings, its start and its end |"
+)]
+#![cfg_attr(
     feature = "cluster",
     doc = "| [`Node`] | joining a cluster, and finding actors on its nodes |"
 )]
@@ -42,6 +46,7 @@
 //!
 //! | feature | adds |
 //! |---|---|
+//! | `app` | a whole application with one start and one end, whose settings make it one process or a cluster |
 //! | `cluster` | nodes that reach each other's actors over mutual TLS, with a registry and topics |
 //! | `ownership` | singletons, unique names, remote spawn and sharded entities, each on one node at a time |
 //! | `durable` | actors whose state, messages and reminders commit together, in SQLite or PostgreSQL; with `ownership`, on a cluster |
@@ -162,6 +167,8 @@ pub use self::actors::{
     Recipient, Reply, Restart, Signal, SpawnError, Strategy, Subscription, Supervisor,
     SupervisorRef, System, TellError, Timer, Topic, ractor, supervision,
 };
+#[cfg(feature = "app")]
+pub use self::app::App;
 #[cfg(feature = "cluster")]
 pub use self::cluster::Node;
 pub use tokio;
@@ -239,6 +246,9 @@ pub use tokio;
 /// | `name = "Account"` | sets the name for other nodes and logs | |
 /// | `crate = "actors"` | sets the path of `umbel`, if that is renamed or re-exported | |
 ///
+/// `durable` can stand with `service` or `tools`. Each request then also has the actor's `key`, and takes effect once for the
+/// id of its call. `umbel::durable::serve` returns the host of that service.
+///
 /// # Generated items
 /// For `Account`, the handle is `AccountRef`. It has `start`, `of` for an [`Address`], and `address`. `remote` adds
 /// `register`, `follow`, `resolve` and `entity`, and `service` adds `service`.
@@ -311,6 +321,9 @@ pub mod cluster {
 /// Begin with [`Durables`](durable::Durables), which has a whole program.
 #[cfg(feature = "durable")]
 pub mod durable {
+    #[cfg(feature = "services")]
+    #[doc(inline)]
+    pub use crate::__private::serve;
     #[cfg(feature = "ownership")]
     #[doc(inline)]
     pub use umbel_cluster_durable::*;
@@ -323,6 +336,9 @@ pub mod durable {
 #[cfg(feature = "agents")]
 #[doc(inline)]
 pub use umbel_agents as agents;
+#[cfg(feature = "app")]
+#[doc(inline)]
+pub use umbel_app as app;
 #[cfg(feature = "cedar")]
 #[doc(inline)]
 pub use umbel_cedar as cedar;

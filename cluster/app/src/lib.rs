@@ -1,1 +1,40 @@
 //! A whole application, with one start, one supervision tree and one end.
+//!
+//! An [`App`] starts the database, the node, the modules and the HTTP server, and ends them in order. The program lists
+//! its parts. The settings decide whether they run on a development node, in one production process or on a cluster.
+//!
+//! ```no_run
+//! use umbel::app::AppError;
+//! use umbel::http::axum::{Router, routing::get};
+//! use umbel::{App, tokio};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), AppError> {
+//!     App::builder("hello").routes(Router::new().route("/", get("hello"))).run().await
+//! }
+//! ```
+//!
+//! The page `docs/guides/applications.md` in the repository describes the deployments and their settings.
+
+mod app;
+mod builder;
+mod closing;
+#[cfg(feature = "database")]
+mod database;
+#[cfg(feature = "durable")]
+mod durable;
+mod end;
+mod error;
+mod log;
+#[cfg(all(feature = "database", feature = "ownership"))]
+mod members;
+#[cfg(feature = "ownership")]
+mod node;
+mod own_module;
+mod process;
+mod settings;
+mod start;
+
+pub use app::App;
+pub use builder::AppBuilder;
+pub use error::AppError;

@@ -1,0 +1,153 @@
+//! The list of an application's parts.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+
+#[cfg(feature = "ownership")]
+use umbel_cluster::NodeBuilder;
+use umbel_modules::{
+    ENVIRONMENT_PREFIX, Failure, Module, Registration, RuntimeBuilder, RuntimeConfig,
+};
+
+use crate::app::App;
+use crate::own_module::OwnModule;
+use crate::settings::Place;
+
+/// The parts of an [`App`]. Return it from a function, so that `main`, tests and simulations start the same application.
+///
+/// The parts that are not in a [module](Self::module) form a first module, which has the application's name.
+#[must_use = "a builder does nothing until `start` or `run`"]
+pub struct AppBuilder {
+    pub(crate) own: OwnModule,
+    pub(crate) place: Place,
+    pub(crate) config: Option<RuntimeConfig>,
+    /// Single settings, as variables.
+    pub(crate) forced: BTreeMap<String, String>,
+    pub(crate) runtime: Vec<RuntimeChange>,
+    #[cfg(feature = "ownership")]
+    pub(crate) node: crate::node::NodePlan,
+}
+
+pub(crate) type RuntimeChange = Box<dyn FnOnce(RuntimeBuilder) -> RuntimeBuilder + Send>;
+
+impl App {
+    /// Returns a builder for an application. Its files have its name: `NAME.toml`, `NAME.db` and `NAME.data`.
+    pub fn builder(name: impl Into<String>) -> AppBuilder {
+        AppBuilder {
+            own: OwnModule { name: name.into(), ..OwnModule::default() },
+            place: Place::Process,
+            config: None,
+            forced: BTreeMap::new(),
+            runtime: Vec::new(),
+            #[cfg(feature = "ownership")]
+            node: crate::node::NodePlan::default(),
+        }
+    }
+}
+
+impl AppBuilder {
+    /// Adds a module. `make` creates it each time it is loaded or reloaded.
+    pub fn module<M: Module>(self, make: impl Fn() -> M + Send + Sync + 'static) -> Self {
+        self.with_runtime(|runtime| runtime.module(make))
+    }
+
+    /// Adds parts as [`Module::on_register`] does. The function runs again at each reload.
+    pub fn register(
+        mut self,
+        register: impl Fn(&mut Registration) -> Result<(), Failure> + Send + Sync + 'static,
+    ) -> Self {
+        self.own.steps.push(Arc::new(register));
+        self
+    }
+
+    /// Adds routes, whose handlers can take `State<App>`.
+    #[cfg(feature = "http")]
+    pub fn routes(self, routes: axum::Router<App>) -> Self {
+        self.register(move |module| {
+            let app = App::of(module.context())?;
+            module.routes(routes.clone().with_state(app));
+            Ok(())
+        })
+    }
+
+    /// Adds migrations, which run before any part starts. The database records them under the application's name.
+    #[cfg(feature = "database")]
+    pub fn migrations(mut self, migrations: &[umbel_database::Migration]) -> Self {
+        self.own.migrations.extend_from_slice(migrations);
+        self
+    }
+
+    /// Sets the configuration, instead of `NAME.toml` and the `UMBEL_RUNTIME_` variables. `DATABASE_URL` and `PORT`
+    /// apply only if it has no database or no HTTP server.
+    pub fn config(mut self, config: RuntimeConfig) -> Self {
+        self.config = Some(config);
+        self
+    }
+
+    /// Sets one key, such as `cluster.node`, over the file and the environment. Use it for a flag or in a test.
+    ///
+    /// The value is written as that of a variable, and an error names that variable. The start fails if the builder
+    /// also has a [`config`](Self::config).
+    pub fn setting(mut self, key: &str, value: impl fmt::Display) -> Self {
+        let variable = format!("{ENVIRONMENT_PREFIX}{}", key.to_uppercase().replace('.', "__"));
+        self.forced.insert(variable, value.to_string());
+        self
+    }
+
+    /// Prepares the application for a test. It reads no environment, file of settings or signal, and installs no log.
+    ///
+    /// It keeps its files in `folder`, and takes free ports on loopback. Applications with the same folder form a
+    /// development cluster, unless their [settings](Self::setting) have another `app.mode` or certificates.
+    pub fn isolated(mut self, folder: impl AsRef<Path>) -> Self {
+        self.place = Place::Isolated(folder.as_ref().to_owned());
+        self
+    }
+
+    /// Changes the runtime after the settings were applied, for example its options. Leave its system, its database
+    /// and its configuration as they are.
+    pub fn with_runtime(
+        mut self,
+        change: impl FnOnce(RuntimeBuilder) -> RuntimeBuilder + Send + 'static,
+    ) -> Self {
+        self.runtime.push(Box::new(change));
+        self
+    }
+}
+
+#[cfg(feature = "ownership")]
+impl AppBuilder {
+    /// Sets the program's version, which `umbel members` shows.
+    pub fn version(self, version: impl Into<String>) -> Self {
+        let version = version.into();
+        self.with_node(|node| node.version(version))
+    }
+
+    /// Changes the node after the settings were applied, for example its limits or the permissions of operators.
+    pub fn with_node(
+        mut self,
+        change: impl FnOnce(NodeBuilder) -> NodeBuilder + Send + 'static,
+    ) -> Self {
+        self.node.changes.push(Box::new(change));
+        self
+    }
+
+    /// Places the application on a simulated machine. All machines share `folder`.
+    #[doc(hidden)]
+    pub fn simulated(mut self, node: NodeBuilder, folder: &Path) -> Self {
+        self.place = Place::Simulated(folder.to_owned());
+        self.node.simulated = Some(node);
+        self
+    }
+}
+
+impl fmt::Debug for AppBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AppBuilder")
+            .field("name", &self.own.name)
+            .field("place", &self.place)
+            .field("config", &self.config)
+            .finish_non_exhaustive()
+    }
+}

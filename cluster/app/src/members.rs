@@ -1,0 +1,94 @@
+//! The table in PostgreSQL through which the nodes of a cluster find each other.
+//!
+//! A row is only an address to dial. The handshake decides whether the peer belongs to the cluster.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::SetOnce;
+use tokio::time::timeout;
+use umbel_actors::__private::stages::Stage;
+use umbel_cluster::{Node, SeedSource};
+use umbel_database::{Database, Migration, sqlx};
+use umbel_protocol::Endpoint;
+
+use crate::closing::Closing;
+use crate::error::AppError;
+
+const MIGRATIONS: &[Migration] = &[Migration::new(
+    1,
+    "members",
+    "CREATE TABLE umbel_member (address TEXT PRIMARY KEY, node TEXT NOT NULL, seen TIMESTAMPTZ NOT NULL)",
+)];
+
+const RENEW: &str = "
+    INSERT INTO umbel_member (address, node, seen) VALUES ($1, $2, now())
+    ON CONFLICT (address) DO UPDATE SET node = $2, seen = now()";
+
+const REMOVE_STALE: &str = "
+    DELETE FROM umbel_member WHERE address IN
+        (SELECT address FROM umbel_member WHERE seen < now() - INTERVAL '30 seconds' FOR UPDATE SKIP LOCKED)";
+
+const OTHERS: &str =
+    "SELECT address FROM umbel_member WHERE address <> $1 ORDER BY seen DESC LIMIT 64";
+
+const REMOVE_OWN: &str = "DELETE FROM umbel_member WHERE address = $1 AND node = $2";
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// A source of seeds that also renews this node's row. It waits for [`Members::enter`], because the node starts before
+/// the database is open.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Members(Arc<SetOnce<Member>>);
+
+#[derive(Clone, Debug)]
+struct Member {
+    database: Database,
+    address: String,
+    node: String,
+}
+
+impl Members {
+    /// Creates the table if it is missing, and keeps the node in it until the end.
+    pub(crate) async fn enter(
+        &self,
+        node: &Node,
+        database: &Database,
+        closing: &Closing,
+    ) -> Result<(), AppError> {
+        database.migrate("umbel-members", MIGRATIONS).await.map_err(AppError::start)?;
+        let member = Member {
+            database: database.clone(),
+            address: node.address().unwrap_or_default(),
+            node: node.id().name.to_string(),
+        };
+        let _ = self.0.set(member.clone());
+        closing.at(Stage::Flush, "the row in umbel_member", async move {
+            // A row that stays is no loss: the other nodes remove it.
+            let remove = sqlx::query(REMOVE_OWN).bind(member.address).bind(member.node);
+            let _ = timeout(Duration::from_secs(1), remove.execute(member.database.pool())).await;
+            Ok(())
+        });
+        Ok(())
+    }
+}
+
+impl SeedSource for Members {
+    async fn seeds(&self) -> io::Result<Vec<Endpoint>> {
+        let Member { database, address, node } = self.0.wait().await.clone();
+        // The write commits before the read, so of two nodes that start together at least one finds the other.
+        let others = database.run(async move |connection| {
+            sqlx::query(RENEW).bind(address.clone()).bind(node).execute(&mut *connection).await?;
+            sqlx::query(REMOVE_STALE).execute(&mut *connection).await?;
+            sqlx::query_scalar(OTHERS).bind(address).fetch_all(connection).await
+        });
+        let mut others: Vec<String> = others.await.map_err(io::Error::other)?;
+        others.sort_unstable();
+        Ok(others.into_iter().filter_map(|it| Endpoint::new(it).ok()).collect())
+    }
+
+    fn interval(&self) -> Duration {
+        INTERVAL
+    }
+}

@@ -1,0 +1,226 @@
+//! The node of an application, and its ownership.
+
+mod slot;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use umbel_actors::storage::DirStorage;
+use umbel_cluster::{
+    Authority, ClusterName, Dns, Identity, IssueOptions, MemoryNetwork, Node, NodeBuilder,
+    NodeName, Observe,
+};
+use umbel_hosting::{CertificateFiles, Host, HostError};
+use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
+
+use self::slot::{Neighbours, Slot};
+use crate::closing::Closing;
+use crate::error::AppError;
+use crate::log::waiting_for;
+use crate::process::{Cause, Process, Running, start_system, without_signals};
+use crate::settings::{Deployment, Place, Settings};
+
+/// Pods that start together enter DNS one after the other, so it is asked often.
+const DNS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The program's part in the configuration of its node.
+#[derive(Default)]
+pub(crate) struct NodePlan {
+    /// The node of a simulated machine.
+    pub(crate) simulated: Option<NodeBuilder>,
+    pub(crate) changes: Vec<Box<dyn FnOnce(NodeBuilder) -> NodeBuilder + Send>>,
+}
+
+impl NodePlan {
+    /// Starts the node. Unless it is isolated, a host handles its signals, probes and certificates.
+    pub(crate) async fn start(
+        self,
+        settings: &Settings,
+        closing: &Closing,
+    ) -> Result<(Process, Running), AppError> {
+        let files = certificates(settings);
+        let mut slot = None;
+        let mut system = None;
+        let builder = match self.simulated {
+            Some(builder) => builder,
+            None => {
+                let (name, builder) = match &files {
+                    Some(files) => {
+                        let credentials = files.load().map_err(AppError::start)?;
+                        (
+                            credentials.identity().node.clone(),
+                            Node::builder().credentials(credentials),
+                        )
+                    }
+                    None if settings.deployment == Deployment::Alone => alone(settings)?,
+                    None => {
+                        let name = &slot.insert(Slot::take(settings)?).name;
+                        (name.clone(), development(name, settings)?)
+                    }
+                };
+                builder.system(system.insert(start_system(name.as_str(), settings)).clone())
+            }
+        };
+        let builder =
+            self.changes.into_iter().fold(configured(builder, settings), |it, change| change(it));
+        #[cfg(feature = "database")]
+        let (builder, members) = if files.is_some() && settings.has_postgres() {
+            let members = crate::members::Members::default();
+            (builder.discover(members.clone()), Some(members))
+        } else {
+            (builder, None)
+        };
+        let started = async {
+            let (node, running) = host(builder, files, settings).await.map_err(AppError::start)?;
+            if let Some(mut slot) = slot {
+                slot.announce(&node.address().unwrap_or_default())?;
+                closing.finally(move || drop(slot));
+            }
+            let folder = settings.folder_of(node.id().name.as_str());
+            let process = Process {
+                system: node.system().clone(),
+                node,
+                #[cfg(feature = "database")]
+                members,
+                folder,
+            };
+            Ok((process, running))
+        };
+        let started = started.await;
+        if let Some(system) = system.filter(|_| started.is_err()) {
+            system.shutdown(settings.shutdown_within()).await;
+        }
+        started
+    }
+}
+
+async fn host(
+    node: NodeBuilder,
+    files: Option<CertificateFiles>,
+    settings: &Settings,
+) -> Result<(Node, Running), HostError> {
+    if let Place::Isolated(_) = settings.place {
+        let node = node.start().await?;
+        let running = without_signals(node.system().clone());
+        return Ok((node, running));
+    }
+    let mut host = Host::builder(node).leave_within(settings.shutdown_within());
+    if let Some(files) = files {
+        host = host.certificates(files);
+    }
+    if let Some(address) = &settings.app.probes {
+        host = host.probes(address);
+    }
+    let host = host.start().await?;
+    if let Some(address) = host.probes_address() {
+        tracing::info!(target: "umbel", "the probes are at http://{address}");
+    }
+    let node = host.node().clone();
+    let running = async move {
+        match host.run().await {
+            Ok(_) => Cause::Outside,
+            Err(HostError::Stopped) => Cause::Inside,
+            Err(why) => Cause::Aborted(why.to_string()),
+        }
+    };
+    Ok((node, Box::pin(running)))
+}
+
+/// Returns the files as `umbel certs` names them if the node has a name, and else as cert-manager does.
+fn certificates(settings: &Settings) -> Option<CertificateFiles> {
+    let folder = settings.path(settings.cluster.certificates.as_ref()?);
+    let pem = |name: &str| folder.join(format!("{name}.pem"));
+    let files = match &settings.cluster.node {
+        Some(node) => CertificateFiles::new(pem(node), pem(&format!("{node}-key")), pem("ca")),
+        None => CertificateFiles::in_directory(&folder),
+    };
+    let revoked = pem("revoked");
+    if revoked.symlink_metadata().is_ok() {
+        return Some(files.revocation_lists(revoked));
+    }
+    tracing::info!(target: "umbel", "{} does not exist, so this process will read no revocations", revoked.display());
+    Some(files)
+}
+
+/// Returns a node on a network in memory, which no other node has.
+fn alone(settings: &Settings) -> Result<(NodeName, NodeBuilder), AppError> {
+    let name = slot::name(settings, 1)?;
+    let cluster = ClusterName::new(name.as_str()).map_err(AppError::start)?;
+    let transport = MemoryNetwork::new().transport(Identity::new(cluster, name.clone()));
+    let node = Node::builder().transport(transport).observe(Observe::new());
+    Ok((name, node.control_thread(settings.place == Place::Process)))
+}
+
+fn development(name: &NodeName, settings: &Settings) -> Result<NodeBuilder, AppError> {
+    let node = Node::dev(name.as_str()).discover(Neighbours::of(name, settings));
+    if settings.place == Place::Process {
+        return Ok(node);
+    }
+    let cluster = ClusterName::new("dev").expect("three letters are a name");
+    let credentials = Authority::load_or_create(settings.folder().join(".authority"), cluster)
+        .and_then(|authority| authority.issue(name, &IssueOptions::new()));
+    Ok(node.credentials(credentials.map_err(AppError::start)?))
+}
+
+/// Applies the section `[cluster]`.
+fn configured(mut node: NodeBuilder, settings: &Settings) -> NodeBuilder {
+    let cluster = &settings.cluster;
+    if let Some(address) = &cluster.listen {
+        node = node.listen(address);
+    }
+    if let Some(address) = &cluster.advertise {
+        node = node.advertise(address);
+    }
+    if let Some(name) = &cluster.dns {
+        node = node.discover(Dns::new(name).every(DNS_INTERVAL));
+    }
+    if let Place::Isolated(_) = settings.place {
+        node = node.observe(Observe::new().without_socket());
+    }
+    cluster.roles.iter().fold(node.join(&cluster.join), NodeBuilder::role)
+}
+
+/// Starts the ownership: with voters if the deployment has some, and else with the log that `shared_log` adds.
+pub(crate) async fn start_ownership(
+    process: &Process,
+    settings: &Settings,
+    shared_log: impl FnOnce(OwnershipBuilder) -> OwnershipBuilder,
+) -> Result<Ownership, AppError> {
+    let is_alone = settings.deployment == Deployment::Alone;
+    let mut voters = settings.cluster.voters.clone();
+    // The lock on a disk proves that the previous process has ended, so a restart waits for no lease.
+    if is_alone && !(cfg!(feature = "durable") && settings.has_postgres()) {
+        voters.push(process.node.id().name.to_string());
+    }
+    let mut builder = Ownership::builder(&process.node).start_within(settings.start_within());
+    if let Some(lease) = settings.cluster.lease {
+        builder = builder.lease(lease);
+    }
+    if settings.cluster.join_only {
+        builder = builder.join_only();
+    }
+    if !voters.is_empty() {
+        let disk = DirStorage::open(process.folder.join("voter")).await.map_err(|why| {
+            AppError::Start(format!(
+                "each production process needs an `app.folder` of its own: {why}"
+            ))
+        })?;
+        return builder
+            .voters(voters)
+            .storage(Arc::new(disk))
+            .start()
+            .await
+            .map_err(AppError::start);
+    }
+    let starting = shared_log(builder).start();
+    if !is_alone {
+        return starting.await.map_err(AppError::start);
+    }
+    let what = || "the end of the process that has used this database last".to_owned();
+    waiting_for(what, starting).await.map_err(|why| match why {
+        StartError::NoQuorum { waited, .. } => AppError::Start(format!(
+            "for {waited:?}, the database was away or in use by another process; stop that process first, or give both `cluster.certificates`"
+        )),
+        why => AppError::start(why),
+    })
+}

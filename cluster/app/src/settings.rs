@@ -1,0 +1,318 @@
+//! The settings of an application, and the deployment that follows from them.
+
+use std::env::{self, VarError};
+#[cfg(feature = "http")]
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+#[cfg(feature = "database")]
+use umbel_database::{DatabaseKind, DatabaseUrl};
+use umbel_modules::__private::{AppSection, ClusterSection, Mode};
+#[cfg(feature = "database")]
+use umbel_modules::DatabaseConfig;
+#[cfg(feature = "http")]
+use umbel_modules::HttpConfig;
+use umbel_modules::{ConfigFormat, ENVIRONMENT_PREFIX, RuntimeConfig};
+
+use crate::error::AppError;
+
+/// The default deadline of the end. It fits into the 30 s that Kubernetes gives a pod.
+const SHUTDOWN_WITHIN: Duration = Duration::from_secs(25);
+
+const START_WITHIN: Duration = Duration::from_secs(60);
+
+const NAME_BYTES_MAX: usize = 48;
+
+/// The checked settings of an application, with their defaults.
+pub(crate) struct Settings {
+    pub(crate) name: String,
+    pub(crate) place: Place,
+    pub(crate) deployment: Deployment,
+    pub(crate) config: RuntimeConfig,
+    pub(crate) app: AppSection,
+    pub(crate) cluster: ClusterSection,
+}
+
+/// The surroundings of an application.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// The application has the process: its environment, its signals and its log.
+    Process,
+    /// A test, with this folder as its working directory.
+    Isolated(PathBuf),
+    /// A simulated machine, with the folder that all machines share.
+    #[cfg_attr(not(feature = "ownership"), expect(dead_code, reason = "a simulation needs nodes"))]
+    Simulated(PathBuf),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Deployment {
+    Development,
+    /// One production process.
+    Alone,
+    Cluster,
+}
+
+impl Settings {
+    pub(crate) fn new(
+        name: String,
+        place: Place,
+        given: Option<RuntimeConfig>,
+        forced: Vec<(String, String)>,
+    ) -> Result<Self, AppError> {
+        let is_allowed = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '_');
+        if !name.starts_with(char::is_alphabetic)
+            || name.len() > NAME_BYTES_MAX
+            || !name.chars().all(is_allowed)
+        {
+            return Err(AppError::Start(format!(
+                "{name:?} cannot name an application: begin with a letter, and use at most {NAME_BYTES_MAX} letters, digits, `-` and `_`"
+            )));
+        }
+        let config = match given {
+            Some(_) if !forced.is_empty() => {
+                return Err(AppError::start("use either `config` or `setting` of the builder"));
+            }
+            given if place == Place::Process => read(&name, given, forced)?,
+            Some(config) => config,
+            None => {
+                RuntimeConfig::parse("", ConfigFormat::Toml, forced).map_err(AppError::start)?
+            }
+        };
+        let app = config.app.clone().unwrap_or_default();
+        let cluster = config.cluster.clone().unwrap_or_default();
+        let deployment = match (app.mode, &place) {
+            (_, Place::Simulated(_)) => Deployment::Cluster,
+            (Some(Mode::Development), _) => Deployment::Development,
+            _ if cluster.certificates.is_some() => Deployment::Cluster,
+            (Some(_), _) => Deployment::Alone,
+            (None, Place::Process) if is_deployed(&config) => Deployment::Alone,
+            (None, _) => Deployment::Development,
+        };
+        let mut settings = Self { name, place, deployment, config, app, cluster };
+        if let Place::Simulated(_) = settings.place {
+            settings.simulate();
+        } else {
+            settings.check().map_err(AppError::start)?;
+        }
+        Ok(settings)
+    }
+
+    /// Removes the settings that name real machines and files.
+    fn simulate(&mut self) {
+        let real = std::mem::take(&mut self.cluster);
+        self.cluster.roles = real.roles;
+        self.cluster.lease = real.lease;
+        self.app.folder = None;
+        self.app.probes = None;
+        #[cfg(feature = "database")]
+        self.config.database.take();
+    }
+
+    /// Refuses settings that contradict each other, or would have no effect.
+    fn check(&self) -> Result<(), &'static str> {
+        let cluster = &self.cluster;
+        if !cfg!(feature = "ownership")
+            && (self.config.cluster.is_some() || self.app.probes.is_some())
+        {
+            return Err("`[cluster]` and `app.probes` need the feature `ownership` of umbel");
+        }
+        if self.app.probes.is_some() && self.place != Place::Process {
+            return Err("an isolated application has no probes: remove `app.probes`");
+        }
+        let has_voters = !cluster.voters.is_empty();
+        let has_seeds = !cluster.join.is_empty() || cluster.dns.is_some();
+        let has_address = cluster.listen.is_some() || cluster.advertise.is_some();
+        let has_shared_log = cfg!(feature = "durable") && self.has_postgres();
+        match self.deployment {
+            _ if cluster.join_only && !has_voters => {
+                Err("`cluster.join_only` needs `cluster.voters`")
+            }
+            Deployment::Development if cluster.certificates.is_some() => Err(
+                "a development node makes its own certificate: remove `app.mode` or `cluster.certificates`",
+            ),
+            Deployment::Development if has_voters => {
+                Err("`cluster.voters` needs `cluster.certificates`")
+            }
+            Deployment::Alone if has_voters || has_seeds || has_address => Err(
+                "a production cluster needs `cluster.certificates`; for nodes on one machine, set `app.mode` to \"development\"",
+            ),
+            Deployment::Cluster if cluster.listen.is_none() => Err(
+                "set `cluster.listen` to a host:port of this machine that the other nodes can reach",
+            ),
+            Deployment::Cluster if !has_voters && !has_shared_log => Err(
+                "a production cluster needs PostgreSQL in DATABASE_URL and the feature `durable`, or else `cluster.voters`",
+            ),
+            Deployment::Cluster
+                if cluster.voters.len() > 1 && !has_seeds && !self.has_postgres() =>
+            {
+                Err(
+                    "the nodes cannot find each other: set `cluster.join`, `cluster.dns` or DATABASE_URL",
+                )
+            }
+            #[cfg(feature = "http")]
+            Deployment::Development if self.http().is_some_and(|it| !is_loopback(&it)) => Err(
+                "a development node listens on loopback only: change `http.listen` or `app.mode`",
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn start_within(&self) -> Duration {
+        self.app.start_within.unwrap_or(START_WITHIN)
+    }
+
+    pub(crate) fn shutdown_within(&self) -> Duration {
+        self.app.shutdown_within.unwrap_or(SHUTDOWN_WITHIN)
+    }
+
+    pub(crate) fn has_postgres(&self) -> bool {
+        #[cfg(feature = "database")]
+        if let Some(database) = &self.config.database {
+            return database.url.kind() == DatabaseKind::Postgres;
+        }
+        false
+    }
+
+    /// Resolves a path of the settings.
+    pub(crate) fn path(&self, path: impl AsRef<Path>) -> PathBuf {
+        match &self.place {
+            Place::Process => path.as_ref().to_owned(),
+            Place::Isolated(folder) | Place::Simulated(folder) => folder.join(path),
+        }
+    }
+
+    /// Returns `app.folder`. Its default is beside the file of SQLite, because that volume outlasts a restart.
+    pub(crate) fn folder(&self) -> PathBuf {
+        if let Some(folder) = &self.app.folder {
+            return self.path(folder);
+        }
+        let name = format!("{}.data", self.name);
+        #[cfg(feature = "database")]
+        if let Some(file) = self.config.database.as_ref().and_then(|it| it.url.path()) {
+            return self.path(file.with_file_name(name));
+        }
+        self.path(name)
+    }
+
+    /// Returns the folder that belongs to one node.
+    pub(crate) fn folder_of(&self, node: &str) -> PathBuf {
+        if self.app.folder.is_some() && self.deployment != Deployment::Development {
+            return self.folder();
+        }
+        self.folder().join(node)
+    }
+
+    /// Returns the name of a node that has no certificate of its own.
+    pub(crate) fn node_name(&self, number: usize) -> String {
+        let numbered = || format!("{}-{number}", self.name.to_lowercase().replace('_', "-"));
+        self.cluster.node.clone().unwrap_or_else(numbered)
+    }
+
+    /// Returns the database. Voters on several machines cannot share the default file, so they may have none.
+    #[cfg(feature = "database")]
+    pub(crate) fn database(&self) -> Option<DatabaseConfig> {
+        let file =
+            || DatabaseConfig::new(DatabaseUrl::file(self.path(format!("{}.db", self.name))));
+        self.config.database.clone().or_else(|| self.cluster.voters.is_empty().then(file))
+    }
+
+    /// Returns the configured HTTP server. For a development node, all interfaces mean loopback.
+    #[cfg(feature = "http")]
+    pub(crate) fn http(&self) -> Option<HttpConfig> {
+        let mut http = self.config.http.clone()?;
+        if let Place::Simulated(_) = self.place {
+            http.listen = self.default_http().remove(0);
+        } else if self.deployment == Deployment::Development
+            && let Some(port) = http.listen.strip_prefix("0.0.0.0:")
+        {
+            http.listen = format!("127.0.0.1:{port}");
+        }
+        Some(http)
+    }
+
+    /// Returns the addresses to try for routes if none is configured.
+    #[cfg(feature = "http")]
+    pub(crate) fn default_http(&self) -> Vec<String> {
+        let loopback = |port: u16| format!("127.0.0.1:{port}");
+        match (&self.place, self.deployment) {
+            (Place::Simulated(_), _) => vec!["0.0.0.0:8080".to_owned()],
+            (Place::Isolated(_), _) => vec![loopback(0)],
+            (Place::Process, Deployment::Development) => {
+                (8080..8100).chain([0]).map(loopback).collect()
+            }
+            (Place::Process, _) => vec![loopback(8080)],
+        }
+    }
+}
+
+/// Reads the file and the environment. `DATABASE_URL` and `PORT` only complete a configuration that the program gives.
+fn read(
+    name: &str,
+    given: Option<RuntimeConfig>,
+    forced: Vec<(String, String)>,
+) -> Result<RuntimeConfig, AppError> {
+    let mut implied = Vec::new();
+    let mut config = given;
+    if cfg!(feature = "database")
+        && let Some(url) = variable("DATABASE_URL")?
+    {
+        #[cfg(feature = "database")]
+        {
+            let url = url.parse().map_err(|why| AppError::Start(format!("DATABASE_URL: {why}")))?;
+            if let Some(config) = &mut config {
+                config.database.get_or_insert_with(|| DatabaseConfig::new(url));
+            }
+        }
+        implied.push((format!("{ENVIRONMENT_PREFIX}DATABASE__URL"), url));
+    }
+    if cfg!(feature = "http")
+        && let Some(port) = variable("PORT")?
+    {
+        let wrong = |_| AppError::Start(format!("PORT is {port:?}: set a number from 0 to 65535"));
+        let listen = format!("0.0.0.0:{}", port.parse::<u16>().map_err(wrong)?);
+        #[cfg(feature = "http")]
+        if let Some(config) = &mut config {
+            config.http.get_or_insert_with(|| HttpConfig::new(&listen));
+        }
+        implied.push((format!("{ENVIRONMENT_PREFIX}HTTP__LISTEN"), listen));
+    }
+    if let Some(config) = config.take() {
+        return Ok(config);
+    }
+    // A link that leads nowhere is an error, and not an absent file.
+    let file = PathBuf::from(format!("{name}.toml"));
+    let file = file.symlink_metadata().is_ok().then_some(file.as_path());
+    RuntimeConfig::read_with(file, implied, forced).map_err(AppError::start)
+}
+
+/// Reads a variable. An empty one is refused: after a secret that was not filled in, the data would go to a local file.
+fn variable(name: &str) -> Result<Option<String>, AppError> {
+    match env::var(name) {
+        Ok(value) if !value.is_empty() => Ok(Some(value)),
+        Err(VarError::NotPresent) => Ok(None),
+        _ => Err(AppError::Start(format!("{name} is empty or not text: set a value, or unset it"))),
+    }
+}
+
+/// Returns whether the settings are those of a production process.
+fn is_deployed(config: &RuntimeConfig) -> bool {
+    let signs = [
+        config.cluster.as_ref().is_some_and(|it| !it.voters.is_empty()),
+        #[cfg(feature = "database")]
+        config.database.is_some(),
+        #[cfg(feature = "http")]
+        config.http.as_ref().is_some_and(|it| !is_loopback(it)),
+    ];
+    signs.contains(&true)
+}
+
+#[cfg(feature = "http")]
+fn is_loopback(http: &HttpConfig) -> bool {
+    let mut addresses = http.admin.iter().map(|it| &it.listen).chain([&http.listen]);
+    addresses.all(|it| {
+        it.starts_with("localhost:")
+            || it.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+    })
+}

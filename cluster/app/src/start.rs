@@ -1,0 +1,278 @@
+//! The start of an application.
+
+use std::io::{Write, stderr};
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+use umbel_modules::{Runtime, RuntimeBuilder, RuntimeOptions};
+
+use crate::app::{App, Inner};
+use crate::builder::{AppBuilder, RuntimeChange};
+use crate::closing::Closing;
+use crate::end;
+use crate::error::AppError;
+use crate::log::{self, waiting_for};
+use crate::own_module::OwnModule;
+use crate::process::{Process, Running};
+use crate::settings::{Place, Settings};
+
+impl AppBuilder {
+    /// Starts the application, and returns when it is ready. From now on, a signal ends it: see [`App::run`].
+    ///
+    /// If the caller stops waiting, the parts that have started are stopped in the background.
+    ///
+    /// # Errors
+    /// Returns [`AppError::Start`], or [`AppError::Interrupted`] after a signal. Nothing is left running.
+    pub async fn start(self) -> Result<App, AppError> {
+        self.starting().await
+    }
+
+    /// Starts the application, and waits until it has ended. Return the result from `main`.
+    ///
+    /// # Errors
+    /// Returns the errors of [`start`](Self::start) and of [`App::run`]. A signal during the start is no error.
+    pub async fn run(self) -> Result<(), AppError> {
+        match self.start().await {
+            Err(AppError::Interrupted) => Ok(()),
+            started => started?.run().await,
+        }
+    }
+
+    /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
+    fn starting(self) -> BoxFuture<'static, Result<App, AppError>> {
+        Box::pin(async move {
+            let (mut caller, started) = oneshot::channel();
+            let closing = Arc::new(Closing::default());
+            tokio::spawn(async move {
+                match start(self, &closing, caller.closed()).await {
+                    Ok((app, running)) => {
+                        tokio::spawn(end::watch(app.clone(), running, closing));
+                        if let Err(Ok(app)) = caller.send(Ok(app)) {
+                            app.shutdown(app.0.settings.shutdown_within()).await;
+                        }
+                    }
+                    Err(why) => {
+                        closing.release();
+                        let _ = caller.send(Err(why));
+                    }
+                }
+            });
+            started.await.unwrap_or_else(|_| Err(AppError::start("the start has panicked")))
+        })
+    }
+}
+
+/// Starts the node first, so that signals and probes work while the other parts wait.
+async fn start(
+    builder: AppBuilder,
+    closing: &Arc<Closing>,
+    abandoned: impl Future<Output = ()>,
+) -> Result<(App, Running), AppError> {
+    let settings = Arc::new(Settings::new(
+        builder.own.name.clone(),
+        builder.place,
+        builder.config,
+        builder.forced.into_iter().collect(),
+    )?);
+    if let Place::Isolated(folder) = &settings.place {
+        std::fs::create_dir_all(folder)
+            .map_err(|why| AppError::Start(format!("cannot create {}: {why}", folder.display())))?;
+    }
+    log::install(&settings, closing)?;
+    #[cfg(feature = "ownership")]
+    let (process, running) = Box::pin(builder.node.start(&settings, closing)).await?;
+    #[cfg(not(feature = "ownership"))]
+    let (process, running) = Process::start(&settings);
+    process.system.add_staged(Arc::<Closing>::downgrade(closing));
+    let parts = Box::pin(async {
+        let app = assemble(&settings, &process, closing).await?;
+        start_modules(&app, builder.own, builder.runtime).await?;
+        Ok(app)
+    });
+    let started = tokio::select! {
+        biased;
+        () = closing.begun.cancelled() => Err(AppError::Interrupted),
+        () = process.system.stopped() => Err(AppError::Interrupted),
+        () = abandoned => Err(AppError::Interrupted),
+        started = parts => started,
+    };
+    match started {
+        Ok(app) => {
+            announce(&app);
+            Ok((app, running))
+        }
+        Err(_) if process.system.is_ending() => {
+            end::outcome(&process, &running.await).await?;
+            Err(AppError::Interrupted)
+        }
+        Err(why) => {
+            process.end(settings.shutdown_within()).await;
+            Err(why)
+        }
+    }
+}
+
+/// Starts the parts below the modules.
+async fn assemble(
+    settings: &Arc<Settings>,
+    process: &Process,
+    closing: &Closing,
+) -> Result<App, AppError> {
+    #[cfg(feature = "database")]
+    let data = crate::database::Data::open(settings, closing).await?;
+    #[cfg(all(feature = "database", feature = "ownership"))]
+    if let Some(members) = &process.members {
+        let entering = members.enter(&process.node, &data.database, closing);
+        waiting_for(|| "the table umbel_member".to_owned(), entering).await?;
+    }
+    #[cfg(feature = "durable")]
+    let local = data.local_durables(settings, &process.system).await?;
+    #[cfg(feature = "ownership")]
+    let ownership = {
+        #[cfg(feature = "durable")]
+        let shared_log = |it: umbel_ownership::OwnershipBuilder| {
+            it.shared_log(umbel_cluster_durable::StoreLog::new(data.store.clone()))
+        };
+        #[cfg(not(feature = "durable"))]
+        let shared_log = std::convert::identity;
+        crate::node::start_ownership(process, settings, shared_log).await?
+    };
+    #[cfg(feature = "durable")]
+    let durables = match local {
+        Some(durables) => durables,
+        #[cfg(feature = "ownership")]
+        None => umbel_durable::Durables::start(&ownership, data.store.clone())
+            .await
+            .map_err(AppError::start)?,
+        #[cfg(not(feature = "ownership"))]
+        None => {
+            return Err(AppError::start(
+                "durable actors on PostgreSQL need the feature `ownership` of umbel, which keeps a second process from running them too",
+            ));
+        }
+    };
+    let app = App(Arc::new(Inner {
+        settings: settings.clone(),
+        process: process.clone(),
+        #[cfg(feature = "database")]
+        data,
+        #[cfg(feature = "ownership")]
+        ownership,
+        #[cfg(feature = "durable")]
+        durables,
+        runtime: Arc::default(),
+        states: Default::default(),
+        is_shutdown_called: false.into(),
+        outcome: Default::default(),
+    }));
+    // A state may hold the application, which would then never be freed.
+    let inner = app.0.clone();
+    closing.finally(move || {
+        let _states = std::mem::take(&mut *inner.states.lock());
+    });
+    Ok(app)
+}
+
+async fn start_modules(
+    app: &App,
+    mut own: OwnModule,
+    changes: Vec<RuntimeChange>,
+) -> Result<(), AppError> {
+    let mut config = app.0.settings.config.clone();
+    let mut runtime = runtime_of(app);
+    #[cfg(feature = "database")]
+    let has_database = !app.0.data.is_absent;
+    #[cfg(not(feature = "database"))]
+    let has_database = false;
+    if !own.is_empty() {
+        if let Some(run) = &mut config.run {
+            run.insert(own.name.clone());
+        }
+        own.needs.database = has_database;
+        runtime = runtime.module(move || own.clone());
+    }
+    let runtime = changes.into_iter().fold(runtime.config(config), |it, change| change(it));
+    let plan = runtime.build().map_err(AppError::start)?;
+    if let Some(module) = plan.needs_database().filter(|_| !has_database) {
+        return Err(AppError::Start(format!(
+            "module '{module}' needs a database, and this cluster has none: set DATABASE_URL"
+        )));
+    }
+    let order: Vec<_> = plan.order().map(str::to_owned).collect();
+    let pending = || {
+        let views = app.0.runtime.get().map(Runtime::modules).unwrap_or_default();
+        let runs = |name: &str| {
+            views
+                .iter()
+                .any(|it| it.name == name && it.state == umbel_modules::ModuleState::Running)
+        };
+        order
+            .iter()
+            .find(|name| !runs(name))
+            .map_or("the modules".to_owned(), |name| format!("module '{name}'"))
+    };
+    waiting_for(pending, plan.start()).await.map(drop).map_err(AppError::start)
+}
+
+/// Returns a runtime on the application's parts, without modules.
+fn runtime_of(app: &App) -> RuntimeBuilder {
+    let settings = &app.0.settings;
+    let usual = RuntimeOptions::default();
+    let options = RuntimeOptions {
+        startup: settings.start_within(),
+        drain: usual.drain.max(settings.shutdown_within()),
+        shutdown: usual.shutdown.max(settings.shutdown_within()),
+        ..usual
+    };
+    let mut runtime = Runtime::builder(app.name()).system(app.system()).options(options);
+    // The application holds the runtime, so the runtime's handle is weak.
+    runtime = runtime.extension(Arc::new(Arc::downgrade(&app.0))).publish_to(app.0.runtime.clone());
+    #[cfg(feature = "database")]
+    if !app.0.data.is_absent {
+        runtime = runtime.database(app.database().clone());
+    }
+    #[cfg(feature = "ownership")]
+    {
+        let node = app.node().clone();
+        if !app.is_alone() {
+            runtime = umbel_cluster_modules::OnNode::node(runtime, &node);
+        }
+        runtime = runtime.ready_when("node", move || match node.owner() {
+            Some(owner) if owner.is_ready() => Ok(()),
+            _ => Err("no lease, or not able to vote yet; see `umbel status`".to_owned()),
+        });
+    }
+    #[cfg(feature = "http")]
+    {
+        runtime = match settings.http() {
+            Some(config) => runtime.http(config),
+            None => runtime.http_if_routes(settings.default_http()),
+        };
+        if settings.place != Place::Process {
+            // The default depends on the environment.
+            runtime = runtime.http_shutdown_delay(std::time::Duration::ZERO);
+        }
+        #[cfg(feature = "telemetry")]
+        if log::has_collector(settings) || matches!(settings.place, Place::Isolated(_)) {
+            runtime = runtime.routes_through(|it| it.layer(umbel_telemetry::HttpTraces::new()));
+        }
+    }
+    runtime
+}
+
+/// Prints that the application is ready, whatever the level of the log.
+fn announce(app: &App) {
+    let settings = &app.0.settings;
+    tracing::info!(target: "umbel", node = app.system().name(), deployment = ?settings.deployment, "started");
+    if settings.place != Place::Process {
+        return;
+    }
+    let line = format!("{} is ready", app.name());
+    #[cfg(feature = "http")]
+    let line = match app.http_addresses().first() {
+        Some(address) => format!("{line} at http://{address}"),
+        None => line,
+    };
+    let _ = writeln!(stderr(), "{line}");
+}
