@@ -1,5 +1,7 @@
 //! A simulated world for tests of a clustered application.
 
+#[cfg(feature = "app")]
+mod apps;
 mod drawing;
 mod outside;
 mod running;

@@ -1,0 +1,45 @@
+//! Whole applications on simulated machines.
+
+use umbel_app::{App, AppBuilder, AppError};
+use umbel_cluster::Node;
+
+use super::World;
+use crate::host::Host;
+
+impl World {
+    /// Adds machines that run an application as one cluster: see [`Host::app`]. Needs the feature `app`.
+    ///
+    /// `app` is called again after each end of a process.
+    ///
+    /// # Panics
+    /// Panics if there would be more machines than [`MACHINES_MAX`](crate::MACHINES_MAX).
+    pub fn apps(self, count: usize, app: impl Fn() -> AppBuilder + Send + Sync + 'static) -> Self {
+        self.nodes(count, move |host| start(host, app()))
+    }
+
+    /// Sets the new version of the application, as [`World::upgrade_to`] does for other programs.
+    ///
+    /// # Panics
+    /// Panics if there is no machine without a new version.
+    pub fn upgrade_apps_to(self, app: impl Fn() -> AppBuilder + Send + Sync + 'static) -> Self {
+        self.upgrade_to(move |host| start(host, app()))
+    }
+}
+
+impl Host {
+    /// Starts an application on this machine. A program of [`World::nodes`] returns its [`App::node`].
+    ///
+    /// Machine 0 serves the routes at `http://n0:8080`. The database is one file of SQLite in the
+    /// [shared directory](Host::shared_directory). The application reads no environment and no file of settings, and
+    /// ignores configured addresses, folders, certificates and voters.
+    ///
+    /// # Errors
+    /// Returns the error of [`AppBuilder::start`].
+    pub async fn app(&self, app: AppBuilder) -> Result<App, AppError> {
+        app.simulated(self.node(), &self.shared_directory()).start().await
+    }
+}
+
+async fn start(host: Host, app: AppBuilder) -> Result<Node, AppError> {
+    Ok(host.app(app).await?.node().clone())
+}
