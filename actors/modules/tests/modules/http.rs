@@ -129,7 +129,7 @@ async fn a_module_whose_routes_cannot_be_mounted_is_not_loaded() {
         |_| Router::new().route("/a", get(async || ())).route("/a", get(async || ()));
     for (prefix, routes, wanted) in [
         ("/catalog", generation as fn(&ModuleContext) -> Router, "/catalog"),
-        ("/catalog/x", generation, "/catalog"),
+        ("/", |_| Router::new().route("/catalog/generation", get(async || ())), "/catalog"),
         ("/healthz", generation, "/healthz"),
         ("catalog", generation, "not a prefix"),
         ("/other", overlapping, "panicked"),
@@ -159,9 +159,8 @@ async fn when_an_upgrade_cannot_move_the_routes_the_old_ones_stay() {
     let catalog = || Web { prefix: Some("/shop/a"), ..Web::new("catalog") };
     let other = || Web { prefix: Some("/shop/b"), ..Web::new("other") };
     let site = Site::start(Runtime::builder("shop").module(catalog).module(other)).await;
-    // The prefix `/shop` collides with the module's own `/shop/a`, which may be unmounted, and with
-    // `/shop/b` of another module.
-    let moved = || Web { prefix: Some("/shop"), ..Web::new("catalog") };
+    // The other module has the same route under this prefix.
+    let moved = || Web { prefix: Some("/shop/b"), ..Web::new("catalog") };
     site.runtime.upgrade("catalog", moved).await.unwrap_err();
     for path in ["/shop/a/generation", "/shop/b/generation"] {
         assert_eq!(site.get(path).await, (StatusCode::OK, "1".to_owned()), "{path}");
