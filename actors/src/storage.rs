@@ -147,6 +147,12 @@ pub trait Storage: fmt::Debug + Send + Sync + 'static {
     fn take_lock_identity(&self) -> Option<String> {
         None
     }
+
+    /// Returns the lock for the writer of the audit trail. All handles of one storage share it.
+    #[doc(hidden)]
+    fn trail_lock(&self) -> Option<Arc<tokio::sync::Mutex<()>>> {
+        None
+    }
 }
 
 /// An open file.

@@ -43,6 +43,7 @@ struct Root {
     locks: Vec<File>,
     #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "locks have no identity"))]
     is_identity_taken: AtomicBool,
+    trail_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Drop for Root {
@@ -71,7 +72,7 @@ impl DirStorage {
                 fs::TryLockError::WouldBlock => StorageError::InUse { path: shown.clone() },
                 fs::TryLockError::Error(why) => failed(why),
             })?;
-            Ok(Root { path, locks, is_identity_taken: false.into() })
+            Ok(Root { path, locks, is_identity_taken: false.into(), trail_lock: Arc::default() })
         });
         Ok(Self { root: Arc::new(opened.await?) })
     }
@@ -110,6 +111,10 @@ impl DirStorage {
 }
 
 impl Storage for DirStorage {
+    fn trail_lock(&self) -> Option<Arc<tokio::sync::Mutex<()>>> {
+        Some(self.root.trail_lock.clone())
+    }
+
     #[cfg(target_os = "linux")]
     fn take_lock_identity(&self) -> Option<String> {
         use std::os::unix::fs::MetadataExt;

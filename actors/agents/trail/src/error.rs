@@ -36,6 +36,9 @@ pub enum TrailError {
     /// A file or an anchor cannot be used. Accepted entries are written when the storage recovers.
     #[error("the trail is unavailable: {0}")]
     Unavailable(String),
+    /// Another writer has the trail open. This one has changed nothing.
+    #[error("the trail already has a writer; stop that one first, or use another storage")]
+    InUse,
     /// The definition of a report is wrong.
     #[error("invalid report: {0}")]
     InvalidReport(String),

@@ -41,6 +41,7 @@ pub use trail::{Trail, TrailOptions, TrailStatus};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::digest;
+    pub use crate::trail::task::{RESTART_AFTER, tree};
     pub mod files {
         pub use crate::files::*;
     }

@@ -1,4 +1,6 @@
-//! The handle of a trail, and its tasks.
+//! The handle of a trail.
+
+pub(crate) mod task;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,10 +9,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, broadcast, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use umbel_actors::System;
 use umbel_actors::storage::Storage;
 
+use self::task::Task;
 use crate::reader::PRUNE;
 use crate::writer::{Writer, last_time_ms};
 use crate::{Anchor, Checkpoint, Entry, Reader, Record, TrailError, Verified, files, segment};
@@ -18,13 +21,12 @@ use crate::{Anchor, Checkpoint, Entry, Reader, Record, TrailError, Verified, fil
 const BATCH_MAX: usize = 512;
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 const COMPARED_MAX: usize = 256;
-const LINGER: Duration = Duration::from_millis(10);
-const RETRY_AFTER: Duration = Duration::from_millis(250);
-const ANCHOR_EVERY: Duration = Duration::from_secs(1);
 const ANCHOR_WITHIN: Duration = Duration::from_secs(10);
-const PRUNE_EVERY: Duration = Duration::from_secs(3600);
 
-/// The one writer of the folder `trail` of a storage. It runs until its system has stopped.
+/// The one writer of the folder `trail` of a storage.
+///
+/// It runs until its system has stopped. Without [`TrailOptions::keep`], it also ends when its last handle is
+/// dropped, and all records are written and anchored.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -52,7 +54,12 @@ const PRUNE_EVERY: Duration = Duration::from_secs(3600);
 /// }
 /// ```
 #[derive(Clone)]
-pub struct Trail(Arc<Shared>);
+pub struct Trail(
+    Arc<Shared>,
+    /// `None` in the handles of the writer itself.
+    #[expect(dead_code, reason = "only its drop matters")]
+    Option<watch::Receiver<()>>,
+);
 
 /// The options of a [`Trail`].
 #[derive(Clone)]
@@ -96,6 +103,12 @@ struct Shared {
     anchoring: tokio::sync::Mutex<()>,
     /// Recent checkpoints, and whether the chain contains each. They save reading a segment every second.
     compared: Mutex<VecDeque<(Checkpoint, bool)>>,
+    keep: Option<Duration>,
+    /// Each handle of the program has a receiver.
+    handles: watch::Sender<()>,
+    closing: Notify,
+    /// `None` after the end of the writer.
+    task: tokio::sync::Mutex<Option<Task>>,
 }
 
 #[derive(Default)]
@@ -112,7 +125,23 @@ impl Trail {
     /// Returns [`TrailError::Damaged`], and keeps the evidence, if the last segment has damage that no crash
     /// explains. Returns [`TrailError::Forged`] for a wrong signature, and [`TrailError::Missing`] if an anchor is
     /// ahead of the trail. Returns [`TrailError::Unavailable`] if the storage, the key or an anchor cannot be used.
+    /// Returns [`TrailError::InUse`] if the storage still has another writer after 5 s.
     pub async fn open(
+        system: &System,
+        storage: Arc<dyn Storage>,
+        options: TrailOptions,
+    ) -> Result<Self, TrailError> {
+        let trail = Self::open_unsupervised(system, storage, options).await?;
+        trail.supervise().await;
+        Ok(trail)
+    }
+
+    /// Opens a trail for a caller that starts its supervisor.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::open`].
+    #[doc(hidden)]
+    pub async fn open_unsupervised(
         system: &System,
         storage: Arc<dyn Storage>,
         options: TrailOptions,
@@ -120,7 +149,8 @@ impl Trail {
         let TrailOptions { anchors, segment_bytes, keep } = options;
         let (writer, reader) = Writer::open(storage, anchors, segment_bytes).await?;
         let durable = writer.checkpoint.clone();
-        let trail = Self(Arc::new(Shared {
+        let (handles, handle) = watch::channel(());
+        let shared = Arc::new(Shared {
             system: system.clone(),
             reader: Mutex::new(reader),
             queue: Mutex::new(Queue { last: durable.count, ..Queue::default() }),
@@ -135,8 +165,13 @@ impl Trail {
             }),
             followers: broadcast::Sender::new(2 * BATCH_MAX),
             anchoring: tokio::sync::Mutex::default(),
-        }));
-        tokio::spawn(trail.clone().run(writer, keep));
+            keep,
+            handles,
+            closing: Notify::new(),
+            task: tokio::sync::Mutex::default(),
+        });
+        let trail = Self(shared, Some(handle));
+        *trail.0.task.lock().await = Some(Task::spawn(&trail, writer));
         Ok(trail)
     }
 
@@ -279,61 +314,5 @@ impl Trail {
 
     fn now(&self) -> Duration {
         self.0.system.clock().now()
-    }
-
-    async fn run(self, writer: Writer, keep: Option<Duration>) {
-        let anchoring = async {
-            let mut status = self.0.status.subscribe();
-            while status.wait_for(|it| it.anchored < it.durable.count).await.is_ok() {
-                sleep(ANCHOR_EVERY).await;
-                // The status has the error.
-                let _ = self.anchor().await;
-            }
-        };
-        let pruning = async {
-            let Some(keep) = keep else { return std::future::pending().await };
-            loop {
-                if let Err(why) = self.prune(keep).await {
-                    tracing::warn!(target: "umbel::trail", %why, "old segments were not removed");
-                }
-                sleep(PRUNE_EVERY).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = self.0.system.stopped() => {}
-            () = self.write(writer) => {}
-            () = anchoring => {}
-            () = pruning => {}
-        }
-        let stopped = TrailError::NotAppended("the system has stopped");
-        self.0.status.send_modify(|status| status.write_error = Some(stopped));
-    }
-
-    async fn write(&self, mut writer: Writer) {
-        loop {
-            let waiting = self.0.queue.lock().waiting.len();
-            if waiting == 0 {
-                self.0.filled.notified().await;
-                continue;
-            } else if waiting < BATCH_MAX {
-                let _ = timeout(LINGER, self.0.urgent.notified()).await;
-            }
-            let (lines, records): (Vec<_>, Vec<_>) = {
-                let waiting = &mut self.0.queue.lock().waiting;
-                waiting.drain(..waiting.len().min(BATCH_MAX)).unzip()
-            };
-            while let Err(why) = writer.write(&lines).await {
-                self.0.status.send_modify(|status| status.write_error = Some(why));
-                sleep(RETRY_AFTER).await;
-            }
-            self.0.queue.lock().bytes -= lines.iter().map(String::len).sum::<usize>();
-            self.0
-                .status
-                .send_modify(|it| (it.durable, it.write_error) = (writer.checkpoint.clone(), None));
-            for record in records {
-                let _ = self.0.followers.send(Arc::new(record));
-            }
-        }
     }
 }

@@ -1,8 +1,11 @@
 //! The writer of segments.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::timeout;
 use umbel_actors::storage::{OpenMode, Storage, StorageFile};
 
 use crate::checkpoint::Chain;
@@ -10,6 +13,9 @@ use crate::segment::{self, Batches, HEADER};
 use crate::{Anchor, Checkpoint, Reader, Record, TrailError, digest, files};
 
 const KEY_PREFIX: &str = "umbel-trail-key 1 ";
+
+/// Time for a former writer to end. It does so shortly after its system, or after its last handle.
+const LOCK_WITHIN: Duration = Duration::from_secs(5);
 
 /// The end of a trail.
 pub(crate) struct Writer {
@@ -22,6 +28,8 @@ pub(crate) struct Writer {
     end: u64,
     chain: Chain,
     pub(crate) checkpoint: Checkpoint,
+    /// `None` if the storage has no lock. Each write then looks for the records of another writer.
+    lock: Option<OwnedMutexGuard<()>>,
 }
 
 impl Writer {
@@ -31,6 +39,12 @@ impl Writer {
         anchors: Vec<Arc<dyn Anchor>>,
         segment_bytes: u64,
     ) -> Result<(Self, Reader), TrailError> {
+        let lock = match storage.trail_lock() {
+            Some(lock) => {
+                Some(timeout(LOCK_WITHIN, lock.lock_owned()).await.or(Err(TrailError::InUse))?)
+            }
+            None => None,
+        };
         files::directory(&*storage, "trail").await?;
         storage.sync_directory(&files::path("trail")).await?;
         let last = segment::list(&*storage).await?.pop();
@@ -64,11 +78,19 @@ impl Writer {
         // After a failed sync, the last batch may be only in the cache of the operating system.
         file.write_and_sync(last_batch as u64, bytes[last_batch..end].to_vec()).await?;
         let (file, end, segment_bytes) = (Some(file), end as u64, segment_bytes.min(64 << 20));
-        Ok((Self { storage, key, segment_bytes, segment, file, end, chain, checkpoint }, reader))
+        Ok((
+            Self { storage, key, segment_bytes, segment, file, end, chain, checkpoint, lock },
+            reader,
+        ))
     }
 
     /// Writes, signs and syncs a batch. After an error, the next call must have the same lines.
     pub(crate) async fn write(&mut self, lines: &[String]) -> Result<(), TrailError> {
+        if let (None, Some(file)) = (&self.lock, &self.file)
+            && file.length().await.is_ok_and(|it| it > self.end)
+        {
+            return Err(TrailError::InUse);
+        }
         if self.end >= self.segment_bytes && self.chain.count > self.segment {
             self.end = begin_segment(&*self.storage, &self.checkpoint).await?;
             (self.segment, self.file) = (self.chain.count, None);
