@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::sleep;
 use umbel_trail::{Entry, Trail};
 
@@ -15,7 +16,7 @@ use crate::{
     restrictions,
 };
 
-/// The agents of a node. They run until the system shuts down.
+/// The agents of a node. They run until the system shuts down, or until they are [drained](Self::drain) and dropped.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -52,7 +53,11 @@ use crate::{
 /// }
 /// ```
 #[derive(Clone)]
-pub struct Agents(pub(crate) Arc<Runtime>);
+pub struct Agents(
+    pub(crate) Arc<Runtime>,
+    /// `None` in the handles of the runtime itself: see [`Runtime::handles`].
+    pub(crate) Option<watch::Receiver<()>>,
+);
 
 impl Agents {
     /// Returns the agent of a kind for a key, such as a customer or a conversation.
@@ -63,7 +68,7 @@ impl Agents {
     /// Returns [`AgentError::NoSuchKind`] if the builder had no such kind, and [`AgentError::BadKey`] if the
     /// key is empty, longer than 128 bytes, or contains `/`, `~` or a control character.
     pub fn get(&self, kind: &str, key: &str) -> Result<AgentRef, AgentError> {
-        AgentRef::keyed(&self.0, kind, key)
+        Ok(AgentRef { handle: self.1.clone(), ..AgentRef::keyed(&self.0, kind, key)? })
     }
 
     /// Returns the open approvals of all agents on this node.
@@ -109,8 +114,8 @@ impl Agents {
         let replaced = loaded.and_then(|it| {
             // A tool that the current policy restricts may be missing for now.
             let current = restrictions::restricted(&*self.0.enforcer.policy()).unwrap_or_default();
-            restrictions::check(&it, &self.0.kinds, |it| current.contains(it))?;
-            let labels = restrictions::labels(&it, &self.0.kinds)?;
+            restrictions::check(&it, &self.0.setup().kinds, |it| current.contains(it))?;
+            let labels = restrictions::labels(&it, &self.0.setup().kinds)?;
             let spelling = self.0.enforcer.spelling.lock().under(labels)?;
             self.0
                 .enforcer
@@ -128,29 +133,49 @@ impl Agents {
     ///
     /// Call this before a planned shutdown, which would otherwise leave tool calls with unknown outcomes.
     /// Messages are still stored. All turns continue after the next start.
+    ///
+    /// Drained agents stop when their last handle and reference is dropped. Their storage is free shortly afterwards.
     pub async fn drain(&self, deadline: Duration) -> bool {
-        self.0.is_draining.store(true, Ordering::SeqCst);
-        let agents: Vec<_> =
-            self.0.active.lock().keys().filter_map(|it| self.named(it).ok()).collect();
-        let drained = async {
-            for agent in agents {
-                // A delegate has stopped between two steps, so its task does not return.
-                let is_own = |step: &String| {
-                    step != RECOVERY && delegate_of(&agent.kind.agent, step).is_none()
-                };
-                while self.0.running(agent.name()).is_some()
-                    && agent.status().await.is_ok_and(|it| it.waits_for.iter().any(is_own))
-                {
-                    sleep(Duration::from_millis(10)).await;
-                }
-            }
-        };
-        tokio::time::timeout(deadline, drained).await.is_ok()
+        if !self.0.is_draining.swap(true, Ordering::SeqCst) {
+            tokio::spawn(Self(self.0.clone(), None).stop_when_dropped());
+        }
+        tokio::time::timeout(deadline, self.finish_steps()).await.is_ok()
     }
 
-    /// Returns the names of all topics.
+    async fn stop_when_dropped(self) {
+        let dropped = async {
+            self.0.handles.closed().await;
+            self.finish_steps().await;
+            self.0.is_stopped.store(true, Ordering::SeqCst);
+            if let Some(tree) = self.0.tree.get() {
+                tree.stop().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.0.system.stopped() => {}
+            () = dropped => {}
+        }
+    }
+
+    async fn finish_steps(&self) {
+        let agents: Vec<_> =
+            self.0.active.lock().keys().filter_map(|it| self.named(it).ok()).collect();
+        for agent in agents {
+            // A delegate has stopped between two steps, so its task does not return.
+            let is_own =
+                |step: &String| step != RECOVERY && delegate_of(&agent.kind.agent, step).is_none();
+            while self.0.running(agent.name()).is_some()
+                && agent.status().await.is_ok_and(|it| it.waits_for.iter().any(is_own))
+            {
+                sleep(Duration::from_millis(10)).await;
+            }
+        }
+    }
+
+    /// Returns the names of all topics with which the agents were started.
     pub fn topics(&self) -> impl Iterator<Item = &str> {
-        self.0.bus.topics.keys().map(String::as_str)
+        self.0.topics.iter().map(String::as_str)
     }
 
     /// Returns the audit trail of this node.
@@ -184,6 +209,6 @@ impl Agents {
 
 impl std::fmt::Debug for Agents {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Agents").field(&self.0.kinds.keys()).finish()
+        f.debug_tuple("Agents").field(&self.0.setup().kinds.keys()).finish()
     }
 }

@@ -1,38 +1,26 @@
-//! The start of the runtime.
+//! The definitions of agents, and their checks.
+
+mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Once};
-use std::time::Duration;
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
 use umbel_actors::System;
-use umbel_actors::storage::{DirStorage, Storage};
-use umbel_services::{Placement, Service, ServiceHost, ServiceManager};
-use umbel_trail::{Anchor, Entry, FolderAnchor, Trail, TrailOptions};
+use umbel_actors::storage::Storage;
+use umbel_services::{Service, ServiceHost, ServiceManager};
+use umbel_trail::Anchor;
 
 use crate::builtin::{self, MORE, NOTE};
-use crate::bus::Bus;
-use crate::enforcer::Enforcer;
 use crate::kind::{Kind, Provider, tools_of};
-use crate::maintenance::Maintenance;
-use crate::places::Places;
 use crate::pool::Pool;
 use crate::router::Router;
-use crate::runtime::Runtime;
 use crate::sealing::Sealing;
-use crate::shell::Shell;
-use crate::spelling::Spelling;
-use crate::tally::Tally;
 use crate::{
-    Action, Agent, Agents, AgentsConfig, Budget, FileSessions, Labels, Model, Policy, PolicyError,
-    Recall, Resources, Rules, SessionStore, StartError, StoreError, ToolSource, restrictions,
+    Action, Agent, Agents, AgentsConfig, Budget, Labels, Model, Policy, PolicyError, Recall,
+    Resources, Rules, SessionStore, StartError, ToolSource,
 };
-
-/// Time for which a start waits for the services of its tools.
-const SERVICES_WITHIN: Duration = Duration::from_secs(5);
 
 type Hosting = BoxFuture<'static, Result<(), String>>;
 
@@ -109,7 +97,7 @@ impl AgentsBuilder {
         }
     }
 
-    /// Sets the storage for the trail and the sessions. No other `Agents` may use it meanwhile.
+    /// Sets the storage for the trail and the sessions. The start fails while other `Agents` use it.
     pub fn storage(self, storage: Arc<dyn Storage>) -> Self {
         Self { storage: Some(storage), ..self }
     }
@@ -216,100 +204,7 @@ impl AgentsBuilder {
     /// after 5 s. Returns [`StartError::Store`] if the sessions cannot be opened, and [`StartError::Trail`]
     /// if the trail cannot.
     pub async fn start(self) -> Result<Agents, StartError> {
-        self.starting().await
-    }
-
-    /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
-    fn starting(mut self) -> BoxFuture<'static, Result<Agents, StartError>> {
-        Box::pin(async move {
-            self.check().map_err(StartError::Invalid)?;
-            if let Some(folder) = self.folder.take().filter(|_| self.storage.is_none()) {
-                let opened = DirStorage::open(folder).await.map_err(StoreError::from)?;
-                self.storage = Some(Arc::new(opened));
-            }
-            for host in std::mem::take(&mut self.hosts) {
-                host(self.services.clone()).await.map_err(StartError::Invalid)?;
-            }
-            let storage = self
-                .storage
-                .clone()
-                .ok_or_else(|| StartError::Invalid("no storage is set; call `storage`".into()))?;
-            let pool =
-                |models: &Vec<_>| Arc::new(Pool::new(models.clone(), self.config.allocation));
-            let pools =
-                self.models.iter().map(|(name, models)| (name.clone(), pool(models))).collect();
-            let (place_names, capacities) =
-                self.places.drain(..).map(|it| (it.0, it.1.amounts())).unzip();
-            let places = Places::new(capacities, self.config.allocation);
-            let mut kinds = BTreeMap::new();
-            for agent in &self.agents {
-                let invalid = |why| StartError::Invalid(format!("the kind {:?} {why}", agent.name));
-                if let Some((tools, _)) =
-                    agent.needs.iter().find(|it| !places.can_hold(it.1.amounts()))
-                {
-                    return Err(invalid(format!(
-                        "has no place that is large enough for {tools:?}; add one by `place`"
-                    )));
-                }
-                let kind = self.kind(agent.clone(), &pools).map_err(invalid)?;
-                if kinds.insert(agent.name.clone(), Arc::new(kind)).is_some() {
-                    return Err(invalid("is defined twice".into()));
-                }
-            }
-            let lacks_tools = !kinds.values().all(|it| it.has_all_tools());
-            restrictions::check(&*self.policy, &kinds, |it| lacks_tools && it.may_be_tool())
-                .map_err(|why| StartError::Invalid(why.0))?;
-            let spelling = restrictions::labels(&*self.policy, &kinds)
-                .and_then(|it| Spelling::new(self.labels.take()).under(it))
-                .map_err(|why| StartError::Invalid(why.0))?;
-            let bus = Bus::new(&self.agents, self.config.messages_per_second)
-                .map_err(StartError::Invalid)?;
-            self.find_services().await.map_err(StartError::Invalid)?;
-            let store = match self.store {
-                Some(store) => store,
-                None => Arc::new(FileSessions::new(storage.clone()).await?),
-            };
-            // Nothing may fail after the trail has opened: a second attempt would start a second writer.
-            let busy = if self.router.is_none() { store.busy().await? } else { Vec::new() };
-            self.anchors.push(Arc::new(FolderAnchor(storage.clone())));
-            let options = TrailOptions {
-                anchors: self.anchors,
-                keep: self.config.trail_keep,
-                ..TrailOptions::default()
-            };
-            let trail = Trail::open(&self.system, storage, options).await?;
-            trail.append(Entry::new("start", self.system.name(), "done"))?;
-            let Self { system, config, sources, memory, router, policy, .. } = self;
-            let tally = |kind: &String| (kind.clone(), Tally::new(&system, store.clone(), kind));
-            let (enforcer, policy_error, active) = (
-                Enforcer::new(policy, spelling, trail, kinds.keys().map(tally).collect())?,
-                Mutex::default(),
-                Mutex::default(),
-            );
-            let agents = Agents(Arc::new(Runtime {
-                system: system.clone(),
-                config,
-                kinds,
-                pools,
-                places,
-                place_names,
-                sources,
-                store,
-                memory,
-                router,
-                enforcer,
-                bus,
-                is_draining: false.into(),
-                policy_error,
-                active,
-                sweep_error: Mutex::default(),
-                unfenced_warning: Arc::new(Once::new()),
-                start: Shell::start,
-            }));
-            system.publish_view("agents", Arc::downgrade(&agents.0) as _);
-            Maintenance::start(&agents, &busy).await?;
-            Ok(agents)
-        })
+        self.launch(None).await.map(|it| it.detach())
     }
 
     fn check(&self) -> Result<(), String> {
@@ -435,24 +330,5 @@ impl AgentsBuilder {
             kind.check_marks()?;
         }
         Ok(kind)
-    }
-
-    /// Waits for an instance of each service, unless the configuration places it on other nodes.
-    async fn find_services(&self) -> Result<(), String> {
-        let since = Instant::now();
-        for name in BTreeSet::from_iter(self.agents.iter().flat_map(Agent::services)) {
-            let service = self.services.service(name);
-            while service.options().placement != Placement::Remote
-                && service.figures().await.is_empty()
-            {
-                if since.elapsed() > SERVICES_WITHIN {
-                    return Err(format!(
-                        "there is no service {name:?}; start it first, or set its placement to `remote`"
-                    ));
-                }
-                sleep(SERVICES_WITHIN / 100).await;
-            }
-        }
-        Ok(())
     }
 }

@@ -75,6 +75,15 @@ impl Bus {
         Ok(Self { topics, interval, pace: Mutex::default() })
     }
 
+    /// Takes over the listeners of the bus that this one replaces.
+    pub(crate) fn inherit(&mut self, former: &Self) {
+        for (name, audience) in &mut self.topics {
+            if let Some(former) = former.topics.get(name) {
+                audience.listeners = former.listeners.clone();
+            }
+        }
+    }
+
     /// Counts a message, or returns the time to wait.
     pub(crate) fn pace(&self, sender: &Arc<str>, now: Instant) -> Result<(), Duration> {
         let mut pace = self.pace.lock();

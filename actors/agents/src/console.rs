@@ -25,7 +25,7 @@ enum Request {
 
 /// Carries out a request, and returns its answer.
 pub(crate) async fn serve(runtime: Arc<Runtime>, request: String) -> Result<String, String> {
-    let approver = |name| Approver { name, roles: runtime.config.console_roles.clone() };
+    let approver = |name| Approver { name, roles: runtime.setup().config.console_roles.clone() };
     let (id, verdict, reason) = match serde_json::from_str(&request).map_err(|it| it.to_string())? {
         Request::List { name, rows_max } => return Ok(list(&runtime, &name, rows_max).to_string()),
         Request::Grant { id, by } => (id, Verdict::Grant(approver(by)), String::new()),
@@ -33,7 +33,7 @@ pub(crate) async fn serve(runtime: Arc<Runtime>, request: String) -> Result<Stri
     };
     let (mut found, _) = select(&runtime, 1, |it| is_same(it, &id));
     let open = found.pop().ok_or(AgentError::NoSuchApproval.to_string())?;
-    if let Some(role) = open.roles.difference(&runtime.config.console_roles).next() {
+    if let Some(role) = open.roles.difference(&runtime.setup().config.console_roles).next() {
         return Err(format!(
             "nothing was decided: the approval needs the role {role:?}; add it to `console_roles` of this node's agents"
         ));
@@ -82,7 +82,7 @@ fn list(runtime: &Runtime, name: &str, rows_max: usize) -> Value {
             "is_cut": arguments.len() > bytes_max,
             "reason": it.reason,
             "roles": it.roles,
-            "missing_roles": &it.roles - &runtime.config.console_roles,
+            "missing_roles": &it.roles - &runtime.setup().config.console_roles,
             "expires_in_ms": it.expires_ms.saturating_sub(now_ms),
             "is_about_outcome": it.is_about_outcome,
         })

@@ -19,7 +19,7 @@ impl Prompt {
 impl AgentRef {
     /// Counts a message against this agent's rate. The agent lives on one node, so this covers all receivers.
     pub(crate) fn pace(&self, to: &str) -> Result<(), AgentError> {
-        let paced = self.runtime.bus.pace(&self.name, Instant::now());
+        let paced = self.runtime.setup().bus.pace(&self.name, Instant::now());
         paced.map_err(|wait| self.runtime.refused(to, AgentError::RateLimited { wait }))
     }
 
@@ -42,7 +42,10 @@ impl AgentRef {
         topic: &str,
         prompt: Prompt,
     ) -> Result<Vec<AgentError>, AgentError> {
-        let Audience { subscribers, listeners } = &self.runtime.bus.topics[topic];
+        let setup = self.runtime.setup();
+        let audience = setup.bus.topics.get(topic);
+        let Audience { subscribers, listeners } =
+            audience.ok_or_else(|| AgentError::NoSuchTopic(topic.into()))?;
         let deliveries: Vec<_> = subscribers
             .iter()
             .filter(|it| *it != self.name())

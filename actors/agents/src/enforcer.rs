@@ -138,7 +138,8 @@ pub(crate) struct Case<'a> {
 pub(crate) struct Enforcer {
     policy: Mutex<(Arc<dyn Policy>, Arc<str>)>,
     pub(crate) spelling: Mutex<Spelling>,
-    pub(crate) tallies: BTreeMap<String, Tally>,
+    /// A removed kind keeps its tally, because its agents finish their turns.
+    pub(crate) tallies: Mutex<BTreeMap<String, Arc<Tally>>>,
     pub(crate) trail: Trail,
 }
 
@@ -147,12 +148,11 @@ impl Enforcer {
         policy: Arc<dyn Policy>,
         spelling: Spelling,
         trail: Trail,
-        tallies: BTreeMap<String, Tally>,
     ) -> Result<Self, TrailError> {
         let enforcer = Self {
             policy: Mutex::new((policy.clone(), Arc::default())),
             spelling: Mutex::default(),
-            tallies,
+            tallies: Mutex::default(),
             trail,
         };
         enforcer.replace(policy, spelling).map(|()| enforcer)
@@ -287,7 +287,8 @@ impl Enforcer {
             }));
         }
         if let Some(id) = case.id.as_ref().filter(|_| !rates.is_empty()) {
-            self.tallies[case.request.kind].count(id, &rates).await?;
+            let tally = self.tallies.lock()[case.request.kind].clone();
+            tally.count(id, &rates).await?;
         }
         Ok(Ruling::Allowed(terms))
     }

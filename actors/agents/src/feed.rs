@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::{ApprovalRequest, Outcome, ToolCall, Usage};
@@ -14,8 +15,8 @@ const EVENTS_MAX: usize = 1 << 17;
 #[derive(Clone, Default)]
 pub(crate) struct Feed(watch::Sender<Vec<Progress>>);
 
-/// An [`Event`](crate::Event) as plain data.
-#[derive(Clone)]
+/// An [`Event`](crate::Event) as plain data. Other nodes read it, so a variant never changes.
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Progress {
     Text(String),
     Retry,

@@ -2,6 +2,7 @@
 
 mod approval;
 mod journals;
+mod relay;
 mod turn;
 mod typed;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 use umbel_actors::AskError;
 
 pub use self::approval::Approval;
@@ -22,6 +24,7 @@ use crate::kind::Kind;
 use crate::mail::{Mail, Request, Response};
 use crate::prompt::{TEXT_BYTES_MAX, UNREPEATABLE};
 use crate::runtime::Runtime;
+use crate::setup::Setup;
 use crate::{Action, AgentError, BoxFuture, ChatMessage, Outcome, Prompt, Status, Transcript};
 
 /// Maximum time for an agent to store a request.
@@ -34,12 +37,15 @@ const ACCEPT_WITHIN: Duration = Duration::from_secs(60);
 ///
 /// * [`AgentError::Busy`] if the agent has no actor, and [`active_max`](crate::AgentsConfig::active_max) other
 ///   agents are at work.
-/// * [`AgentError::Stopped`] if the system is shutting down.
+/// * [`AgentError::Stopped`] if the system is shutting down, or the agent's module was unloaded.
 /// * [`AgentError::Interrupted`] if the store or the actor has failed, or the agent has not answered within 60 s.
 ///   The request may have been stored.
 #[derive(Clone)]
 pub struct AgentRef {
     pub(crate) runtime: Arc<Runtime>,
+    /// `None` in the references of the runtime itself: see [`Runtime::handles`].
+    pub(crate) handle: Option<watch::Receiver<()>>,
+    pub(crate) setup: Arc<Setup>,
     pub(crate) kind: Arc<Kind>,
     pub(crate) name: Arc<str>,
     /// The grant under which a request through this reference starts the actor.
@@ -249,15 +255,39 @@ impl AgentRef {
 
     /// Returns an agent or a delegate by `kind/key`.
     pub(crate) fn named(runtime: &Arc<Runtime>, name: &str) -> Result<Self, AgentError> {
+        Self::defined_by(runtime, runtime.setup(), name)
+    }
+
+    pub(crate) fn defined_by(
+        runtime: &Arc<Runtime>,
+        setup: Arc<Setup>,
+        name: &str,
+    ) -> Result<Self, AgentError> {
         // PostgreSQL cannot store a NUL.
         let parts = name.rsplit_once('/').filter(|_| !name.contains(char::is_control));
         let (kind, _) = parts.ok_or(AgentError::BadKey)?;
-        let unknown = || AgentError::NoSuchKind {
-            kind: kind.into(),
-            known: runtime.kinds.keys().cloned().collect(),
-        };
-        let kind = runtime.kinds.get(kind).ok_or_else(unknown)?.clone();
-        Ok(Self { runtime: runtime.clone(), kind, name: name.into(), grant: None })
+        let kind = setup.kind(kind)?.clone();
+        Ok(Self {
+            runtime: runtime.clone(),
+            handle: None,
+            setup,
+            kind,
+            name: name.into(),
+            grant: None,
+        })
+    }
+
+    /// Takes the current definitions, unless they lack the kind. Returns whether they are new.
+    pub(crate) fn refresh(&mut self) -> bool {
+        let setup = self.runtime.setup();
+        match setup.kinds.get(&self.kind.agent.name) {
+            Some(kind) if !Arc::ptr_eq(&setup, &self.setup) => {
+                self.kind = kind.clone();
+                self.setup = setup;
+                true
+            }
+            _ => false,
+        }
     }
 
     pub(crate) fn key(&self) -> &str {
@@ -278,7 +308,8 @@ impl AgentRef {
     /// Returns this agent's own delegate of a kind. Its key is this key, `~` and this kind.
     pub(crate) fn delegate(&self, kind: &str) -> Self {
         let name = format!("{kind}/{}~{}", self.key(), self.kind.agent.name);
-        let delegate = Self::named(&self.runtime, &name).expect("the builder has checked the kind");
+        let delegate = Self::defined_by(&self.runtime, self.setup.clone(), &name)
+            .expect("the builder has checked the kind");
         delegate.under(self.grant.clone())
     }
 
@@ -293,19 +324,25 @@ impl AgentRef {
     }
 
     fn descendants(&self) -> Vec<Self> {
-        self.delegates()
+        let mut current = self.clone();
+        current.refresh();
+        current
+            .delegates()
             .into_iter()
             .flat_map(|it| it.descendants().into_iter().chain([it]))
             .collect()
     }
 
     pub(crate) fn request(&self, request: Request) -> BoxFuture<'_, Result<Response, AgentError>> {
+        if let Some(router) = self.relay() {
+            return Box::pin(self.relayed(&**router, request));
+        }
         let attempts = async move {
             loop {
                 let mail = |reply| Mail::Request(Box::new(request.clone()), reply);
                 match self
                     .runtime
-                    .activate(&self.name, self.grant.as_ref())
+                    .activate(&self.setup, &self.name, self.grant.as_ref())
                     .await?
                     .ask_within(ACCEPT_WITHIN, mail)
                     .await

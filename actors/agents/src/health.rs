@@ -40,13 +40,13 @@ impl Agents {
     /// Returns the health of this node's agents.
     pub fn health(&self) -> Health {
         let (problems, waiting_for_model) =
-            (self.0.problems(), self.0.pools.values().map(|it| it.places.waiting()).sum());
+            (self.0.problems(), self.0.setup().pools.values().map(|it| it.places.waiting()).sum());
         let doubtful_labels = self.0.enforcer.spelling.lock().doubts();
         Health {
             problems,
             doubtful_labels,
             waiting_for_model,
-            waiting_for_place: self.0.places.waiting(),
+            waiting_for_place: self.0.setup().places.waiting(),
             policy: self.0.enforcer.version(),
             active: self.0.active.lock().len(),
         }
@@ -56,25 +56,31 @@ impl Agents {
 impl Runtime {
     fn problems(&self) -> BTreeMap<&'static str, String> {
         let trail = self.enforcer.trail.status();
-        let model = self
+        let setup = self.setup();
+        let model = setup
             .pools
             .values()
             .find_map(|it| it.failure.lock().clone().filter(|it| Instant::now() < it.0));
-        let marks = self.kinds.iter().filter_map(|(name, it)| {
+        let marks = setup.kinds.iter().filter_map(|(name, it)| {
             Some(format!("the kind {name:?} {}", it.check_marks().err()?))
         });
-        let rule = restrictions::check(&*self.enforcer.policy(), &self.kinds, |_| false).err();
-        let sources = self.sources.iter().flat_map(|it| it.problems());
+        let rule = restrictions::check(&*self.enforcer.policy(), &setup.kinds, |_| false).err();
+        let sources = setup.sources.iter().flat_map(|it| it.problems());
         let tools: Vec<_> = sources.chain(marks).chain(rule.map(|it| it.0)).take(8).collect();
         let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
-        let tallies = self.enforcer.tallies.values().filter_map(|it| it.failure());
-        let tally = tallies.filter(|it| it.at.elapsed() < FAILURE_SHOWN).map(|it| it.reason).next();
+        let tally = self
+            .enforcer
+            .tallies
+            .lock()
+            .values()
+            .filter_map(|it| it.failure())
+            .find(|it| it.at.elapsed() < FAILURE_SHOWN);
         let cleanup =
             [Vec::from_iter(self.sweep_error.lock().clone()), self.store.problems()].concat();
         let parts = [
             ("model", model.map(|it| it.1)),
             ("policy", self.policy_error.lock().clone().map(|it| it.0)),
-            ("sessions", sessions.or(tally)),
+            ("sessions", sessions.or(tally.map(|it| it.reason))),
             ("cleanup", (!cleanup.is_empty()).then(|| cleanup.join("; "))),
             ("tools", (!tools.is_empty()).then(|| tools.join("; "))),
             ("trail", trail.write_error.map(|it| it.to_string())),
@@ -88,7 +94,7 @@ impl View for Runtime {
     fn rows(&self, visit: &mut dyn FnMut(ViewRow)) {
         let trail = self.enforcer.trail.status();
         visit(ViewRow {
-            name: "agents/trail".into(),
+            name: format!("{}/trail", self.name),
             elsewhere: None,
             state: if trail.write_error.is_some() { "failed" } else { "running" }.into(),
             epoch: 0,
@@ -114,7 +120,7 @@ impl View for Runtime {
             let (state, reason) =
                 (format!("{state:?}").to_lowercase(), failure.clone().unwrap_or(waits.join("; ")));
             visit(ViewRow {
-                name: format!("agents/{name}"),
+                name: format!("{}/{name}", self.name),
                 elsewhere: None,
                 state,
                 epoch: 0,

@@ -2,6 +2,8 @@
 
 mod chat;
 
+use std::time::Duration;
+
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response, Sse, sse};
@@ -132,7 +134,29 @@ async fn decide(
 
 impl IntoResponse for AgentError {
     fn into_response(self) -> Response {
-        let status = match self {
+        Problem::new(self.status()).detail(self.to_string()).into_response()
+    }
+}
+
+/// Lets a handler use `?`. The client gets only the status, and the log gets the error.
+impl From<AgentError> for Problem {
+    fn from(why: AgentError) -> Self {
+        tracing::warn!(target: "umbel::agent", %why, "a request to an agent has failed");
+        let problem = Self::new(why.status());
+        match why {
+            AgentError::Interrupted(_) => Self::new(StatusCode::GATEWAY_TIMEOUT),
+            AgentError::Stopped | AgentError::Busy { .. } => {
+                problem.retry_after(Duration::from_secs(1))
+            }
+            AgentError::RateLimited { wait } => problem.retry_after(wait),
+            _ => problem,
+        }
+    }
+}
+
+impl AgentError {
+    fn status(&self) -> StatusCode {
+        match self {
             Self::NoSuchKind { .. } | Self::NoSuchTopic(_) | Self::NoSuchApproval => {
                 StatusCode::NOT_FOUND
             }
@@ -143,7 +167,6 @@ impl IntoResponse for AgentError {
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Unfit { .. } => StatusCode::BAD_GATEWAY,
             Self::Stopped | Self::Interrupted(_) => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        Problem::new(status).detail(self.to_string()).into_response()
+        }
     }
 }

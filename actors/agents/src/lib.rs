@@ -46,7 +46,8 @@
 //!    pure. `enforcer` applies the policy.
 //! 3. `runtime` has the parts that all agents share. `handle` sends `mail` to an agent, for callers and other agents.
 //! 4. `shell` is the actor. It makes new records durable, and only then starts the steps that they announce.
-//! 5. `builder` puts the parts together, and returns [`Agents`].
+//! 5. `control` owns the supervision tree, and replaces the `setup` at a reload.
+//! 6. `builder` puts the parts together, and returns [`Agents`].
 
 mod agent;
 mod agents;
@@ -60,6 +61,7 @@ mod builtin;
 mod bus;
 mod config;
 mod console;
+mod control;
 mod declared;
 mod delegate;
 mod delivery;
@@ -90,7 +92,9 @@ mod runtime;
 mod schedule;
 mod sealing;
 mod session;
+mod setup;
 mod shell;
+mod shutdown;
 mod spelling;
 pub mod store;
 mod tally;
@@ -152,6 +156,7 @@ pub mod __private {
     pub use umbel_trail::__private::digest;
 
     pub use crate::attempt::is_single_attempt;
+    pub use crate::control::{Control, Plan};
     pub use crate::declared::Declared;
     pub use crate::description::{describe, parse};
     pub use crate::expectation::{Expectation, Judged, concluded};

@@ -1,61 +1,52 @@
 //! The actor that continues unfinished turns, removes old data, and flushes the trail at a shutdown.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
-use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::{ChildSpec, Message};
+use umbel_trail::__private::RESTART_AFTER;
 
-use crate::{AgentError, AgentRef, Agents, StartError, StoreError};
+use crate::runtime::Runtime;
+use crate::{AgentError, AgentRef, Agents, StoreError};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Maximum time after which a failed sweep is repeated, and can clear its problem from the health.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
-pub(crate) struct Maintenance(Agents);
+/// Interval at which each node of a cluster wakes the agents that have unfinished turns.
+const WAKE_EVERY: Duration = Duration::from_secs(5);
 
+struct Maintenance(Agents);
+
+/// The runtime was paused, reloaded or restarted.
 #[derive(Message)]
-pub(crate) enum Chore {
-    /// These agents have had no room yet.
-    Resume(Vec<AgentRef>),
-    Sweep,
-}
+struct Changed;
 
-impl Maintenance {
-    /// Starts the actor, and wakes the busy agents.
-    pub(crate) async fn start(agents: &Agents, busy: &[String]) -> Result<(), StartError> {
-        let maintenance = agents.0.system.start(Self(agents.clone())).await;
-        let maintenance = maintenance.map_err(|why| StartError::Invalid(why.to_string()))?;
-        for chore in [Chore::Resume(resume(agents.roots(busy)).await), Chore::Sweep] {
-            let _ = maintenance.tell(chore).await;
-        }
-        Ok(())
-    }
+/// Declares the actor.
+pub(crate) fn declare(runtime: &Arc<Runtime>) -> ChildSpec {
+    let agents = Agents(runtime.clone(), None);
+    let name = format!("{}/maintenance", runtime.name);
+    runtime
+        .system
+        .supervised(name, move || Maintenance(agents.clone()))
+        .backoff(RESTART_AFTER)
+        .with_handle(())
 }
 
 impl Actor for Maintenance {
-    type Message = Chore;
+    type Message = Changed;
 
-    async fn handle(&mut self, chore: Chore, context: &mut Context<Self>) -> ActorResult {
-        match chore {
-            Chore::Resume(agents) if agents.is_empty() => {}
-            Chore::Resume(agents) => {
-                let later = async {
-                    sleep(SECOND).await;
-                    resume(agents).await
-                };
-                context.pipe_in_background(later, Chore::Resume);
-            }
-            Chore::Sweep => {
-                let ages = [least_age(&self.0), self.0.0.config.memory_keep];
-                if let Some(age) = ages.into_iter().flatten().min() {
-                    let pause = (age / 10).clamp(SECOND, 3600 * SECOND);
-                    context.pipe_in_background(sweep(self.0.clone(), pause), |()| Chore::Sweep);
-                }
-            }
-        }
+    async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
+        self.handle(Changed, context).await
+    }
+
+    async fn handle(&mut self, _: Changed, context: &mut Context<Self>) -> ActorResult {
+        context.pipe_in_background(maintain(self.0.clone()), |()| Changed);
         Ok(())
     }
 
@@ -67,21 +58,84 @@ impl Actor for Maintenance {
     }
 }
 
-/// Wakes agents, and returns those for which there is no room yet. One that fails retries by itself.
-async fn resume(agents: Vec<AgentRef>) -> Vec<AgentRef> {
-    let wake = |agent: AgentRef| async move {
-        matches!(agent.status().await, Err(AgentError::Busy { .. })).then_some(agent)
+/// Does all chores until the runtime changes.
+async fn maintain(agents: Agents) {
+    let mut changes = agents.0.is_serving.subscribe();
+    let is_serving = *changes.borrow_and_update();
+    let sweeps = async {
+        let age =
+            [least_age(&agents), agents.0.setup().config.memory_keep].into_iter().flatten().min();
+        let Some(age) = age else { return };
+        loop {
+            sweep(&agents, (age / 10).clamp(SECOND, 3600 * SECOND)).await;
+        }
     };
-    stream::iter(agents).map(wake).buffered(16).filter_map(std::future::ready).collect().await
+    let chores = async {
+        join(continue_turns(&agents), sweeps).await;
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        biased;
+        _ = changes.changed() => {}
+        () = chores, if is_serving => {}
+    }
+}
+
+async fn continue_turns(agents: &Agents) {
+    if let Some(router) = &agents.0.router {
+        loop {
+            let busy = agents.roots(&busy(agents).await);
+            stream::iter(busy)
+                .for_each_concurrent(64, |it| async move { router.wake(it.name()).await })
+                .await;
+            sleep(WAKE_EVERY).await;
+        }
+    }
+    let unresumed = agents.0.unresumed.lock().take();
+    let mut left = match unresumed {
+        Some(left) => left,
+        None => resume(agents, &busy(agents).await).await,
+    };
+    while !left.is_empty() {
+        sleep(SECOND).await;
+        left = resume(agents, &left).await;
+    }
+}
+
+async fn busy(agents: &Agents) -> Vec<String> {
+    loop {
+        match agents.0.store.busy().await {
+            Ok(names) => return names,
+            Err(why) => {
+                tracing::warn!(target: "umbel::agent", %why, "cannot list the unfinished turns")
+            }
+        }
+        sleep(WAKE_EVERY).await;
+    }
+}
+
+/// Wakes agents, and returns those for which there is no room yet. One that fails retries by itself.
+pub(crate) async fn resume(agents: &Agents, names: &[String]) -> Vec<String> {
+    let wake = |agent: AgentRef| async move {
+        matches!(agent.status().await, Err(AgentError::Busy { .. }))
+            .then(|| agent.name().to_owned())
+    };
+    stream::iter(agents.roots(names))
+        .map(wake)
+        .buffered(16)
+        .filter_map(std::future::ready)
+        .collect()
+        .await
 }
 
 fn least_age(agents: &Agents) -> Option<Duration> {
-    agents.0.kinds.values().filter_map(|it| it.agent.expire_after).min()
+    agents.0.setup().kinds.values().filter_map(|it| it.agent.expire_after).min()
 }
 
-async fn sweep(agents: Agents, pause: Duration) {
-    let mut swept = expire_sessions(&agents).await;
-    if let Some((memory, age)) = agents.0.memory.as_ref().zip(agents.0.config.memory_keep) {
+async fn sweep(agents: &Agents, pause: Duration) {
+    let mut swept = expire_sessions(agents).await;
+    let setup = agents.0.setup();
+    if let Some((memory, age)) = setup.memory.as_ref().zip(setup.config.memory_keep) {
         swept = swept.and(memory.expire(age).await);
     }
     if let Err(why) = &swept {

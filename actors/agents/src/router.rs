@@ -1,6 +1,7 @@
 //! The interface by which a cluster connects the agents of its nodes.
 
 use futures_util::stream::BoxStream;
+use serde_json::Value;
 use umbel_actors::Overflow;
 
 use crate::{AgentError, BoxFuture, Prompt, Publication, Verdict};
@@ -35,6 +36,23 @@ pub trait Router: Send + Sync + 'static {
         verdict: Verdict,
         reason: &'a str,
     ) -> BoxFuture<'a, Result<(), AgentError>>;
+
+    /// Calls [`AgentRef::serve_relayed`](crate::AgentRef::serve_relayed) on the agent's node, once.
+    fn relay<'a>(
+        &'a self,
+        agent: &'a str,
+        request: Value,
+    ) -> BoxFuture<'a, Result<Value, AgentError>>;
+
+    /// Does the same as [`Self::relay`], and repeats the request while the agent moves.
+    fn relay_repeatedly<'a>(
+        &'a self,
+        agent: &'a str,
+        request: Value,
+    ) -> BoxFuture<'a, Result<Value, AgentError>>;
+
+    /// Starts the actor of an agent on its node.
+    fn wake<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, ()>;
 
     /// Calls [`AgentRef::expire`](crate::AgentRef::expire) on the agent's node.
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>>;

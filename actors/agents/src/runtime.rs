@@ -2,40 +2,41 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use umbel_actors::{Address, DeadLetter, DeadLetterReason, System};
+use umbel_actors::{Address, DeadLetter, DeadLetterReason, SupervisorRef, System};
 use umbel_trail::Trail;
 
-use crate::bus::Bus;
 use crate::enforcer::Enforcer;
-use crate::kind::Kind;
 use crate::mail::Mail;
-use crate::places::Places;
-use crate::pool::Pool;
 use crate::router::Router;
-use crate::{
-    AgentError, AgentsConfig, BoxFuture, Grant, PolicyError, Recall, SessionStore, State, Status,
-    ToolSource,
-};
+use crate::setup::Setup;
+use crate::{AgentError, BoxFuture, Grant, PolicyError, SessionStore, State, Status};
 
 pub(crate) struct Runtime {
     pub(crate) system: System,
-    pub(crate) config: AgentsConfig,
-    pub(crate) kinds: BTreeMap<String, Arc<Kind>>,
-    pub(crate) pools: BTreeMap<String, Arc<Pool>>,
-    pub(crate) places: Arc<Places>,
-    pub(crate) place_names: Vec<String>,
-    pub(crate) sources: Vec<Arc<dyn ToolSource>>,
+    /// The name of the supervision tree.
+    pub(crate) name: String,
+    pub(crate) tree: OnceLock<SupervisorRef>,
+    pub(crate) setup: Mutex<Arc<Setup>>,
+    /// The topics at the start.
+    pub(crate) topics: Vec<String>,
     pub(crate) store: Arc<dyn SessionStore>,
-    pub(crate) memory: Option<Arc<dyn Recall>>,
     pub(crate) router: Option<Arc<dyn Router>>,
+    /// True if the program's own requests go through the router, too.
+    pub(crate) is_relayed: bool,
     pub(crate) enforcer: Enforcer,
-    pub(crate) bus: Bus,
+    /// Each handle of the program has a receiver.
+    pub(crate) handles: watch::Sender<()>,
+    /// False while the services of tools may be starting or stopping. Each send restarts the maintenance.
+    pub(crate) is_serving: watch::Sender<bool>,
+    /// The busy agents that the start has left to the maintenance.
+    pub(crate) unresumed: Mutex<Option<Vec<String>>>,
+    pub(crate) is_stopped: AtomicBool,
     pub(crate) is_draining: AtomicBool,
     pub(crate) policy_error: Mutex<Option<PolicyError>>,
     pub(crate) sweep_error: Mutex<Option<String>>,
@@ -50,20 +51,54 @@ pub(crate) struct Active {
     address: watch::Receiver<Option<Address<Mail>>>,
     pub(crate) status: Status,
     pub(crate) changed: Instant,
+    /// The definitions that the actor uses.
+    pub(crate) setup: Arc<Setup>,
+    /// Number of turns that the actor has ended.
+    pub(crate) ended: usize,
+    /// True if a report has named the turn as cut off.
+    pub(crate) is_overdue: bool,
 }
 
 /// The function that starts the actor of an agent.
 ///
 /// An actor starts other agents when it delegates or sends. So the runtime lies below the actor, and is given this.
-type Start = fn(&Arc<Runtime>, &str, Option<Grant>) -> BoxFuture<'static, Option<Address<Mail>>>;
+type Start = fn(
+    &Arc<Runtime>,
+    &Arc<Setup>,
+    &str,
+    Option<Grant>,
+) -> BoxFuture<'static, Option<Address<Mail>>>;
 
 impl Runtime {
     pub(crate) fn trail(&self) -> &Trail {
         &self.enforcer.trail
     }
 
+    pub(crate) fn setup(&self) -> Arc<Setup> {
+        self.setup.lock().clone()
+    }
+
+    /// Returns the router if it carries the program's own requests.
+    pub(crate) fn relay(&self) -> Option<&Arc<dyn Router>> {
+        self.router.as_ref().filter(|_| self.is_relayed)
+    }
+
+    /// Makes each actor look at its definitions and its next step.
+    pub(crate) fn alarm_all(&self) {
+        let actors: Vec<_> =
+            self.active.lock().values().filter_map(|it| it.address.borrow().clone()).collect();
+        for actor in actors {
+            // Any other message in a full mailbox has the same effect.
+            let _ = actor.try_tell(Mail::Alarm);
+        }
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.system.is_stopping() || self.is_stopped.load(Ordering::SeqCst)
+    }
+
     pub(crate) fn is_closing(&self) -> bool {
-        self.system.is_stopping() || self.is_draining.load(Ordering::SeqCst)
+        self.is_stopping() || self.is_draining.load(Ordering::SeqCst)
     }
 
     /// Reports a dead letter for a kind or a topic, and returns its cause. It has no key and no text to forget.
@@ -90,11 +125,12 @@ impl Runtime {
     /// Returns the agent's actor, and starts one if necessary.
     pub(crate) async fn activate(
         self: &Arc<Self>,
+        setup: &Arc<Setup>,
         name: &Arc<str>,
         grant: Option<&Grant>,
     ) -> Result<Address<Mail>, AgentError> {
-        while !self.system.is_stopping() {
-            if let Some(mut address) = self.register(name, grant)? {
+        while !self.is_stopping() {
+            if let Some(mut address) = self.register(setup, name, grant)? {
                 let started = address.wait_for(Option::is_some).await;
                 return started.ok().and_then(|it| it.clone()).ok_or(AgentError::Stopped);
             }
@@ -106,6 +142,7 @@ impl Runtime {
     /// Returns `None` while an idle agent makes room.
     fn register(
         self: &Arc<Self>,
+        setup: &Arc<Setup>,
         name: &Arc<str>,
         grant: Option<&Grant>,
     ) -> Result<Option<watch::Receiver<Option<Address<Mail>>>>, AgentError> {
@@ -113,7 +150,7 @@ impl Runtime {
         if let Some(known) = active.get(name) {
             return Ok(Some(known.address.clone()));
         }
-        if active.len() >= self.config.active_max {
+        if active.len() >= self.setup().config.active_max {
             let idle = active.values().filter(|it| {
                 matches!(it.status.state, State::Ready | State::Suspended)
                     && it.status.open_turns == 0
@@ -127,10 +164,17 @@ impl Runtime {
         let (sender, address) = watch::channel(None);
         active.insert(
             name.clone(),
-            Active { address: address.clone(), status: Status::default(), changed: Instant::now() },
+            Active {
+                address: address.clone(),
+                status: Status::default(),
+                changed: Instant::now(),
+                setup: setup.clone(),
+                ended: 0,
+                is_overdue: false,
+            },
         );
         drop(active);
-        let started = (self.start)(self, name, grant.cloned());
+        let started = (self.start)(self, setup, name, grant.cloned());
         // A task of its own, because other callers wait for this start too.
         tokio::spawn(async move { _ = sender.send(started.await) });
         Ok(Some(address))
@@ -139,6 +183,12 @@ impl Runtime {
     pub(crate) fn publish(&self, name: &str, status: Status) {
         if let Some(active) = self.active.lock().get_mut(name).filter(|it| it.status != status) {
             (active.status, active.changed) = (status, Instant::now());
+        }
+    }
+
+    pub(crate) fn update(&self, name: &str, change: impl FnOnce(&mut Active)) {
+        if let Some(active) = self.active.lock().get_mut(name) {
+            change(active);
         }
     }
 

@@ -3,6 +3,7 @@
 mod caller;
 mod calls;
 mod ending;
+pub(crate) mod parent;
 mod recalling;
 mod removal;
 mod requests;
@@ -11,21 +12,22 @@ mod thinking;
 mod work;
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::time::Instant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
-use umbel_actors::{Address, Backoff, Reply, Timer};
+use umbel_actors::{Backoff, Reply, Timer};
 
 use self::work::Work;
 use crate::mail::{Mail, Request, Response};
-use crate::runtime::Runtime;
-use crate::{AgentError, AgentRef, BoxFuture, Grant, State, Status, StoreError};
+use crate::{AgentError, AgentRef, State, Status, StoreError};
 
 /// Time without work after which the journal is closed.
 const REST_AFTER: Duration = Duration::from_secs(1);
+
+/// Time for a caller on another node to fetch the outcome of an agent that serves one chat.
+const FETCH_WITHIN: Duration = Duration::from_secs(30);
 
 /// The delay before an agent reads its session again. It doubles with each failure, the first included.
 const RELOAD: Backoff =
@@ -80,17 +82,6 @@ impl Actor for Shell {
 type Answering = Option<(Reply<Result<Response, AgentError>>, Result<Response, AgentError>)>;
 
 impl Shell {
-    /// Starts the actor of an agent. The result is `None` if the system has refused it.
-    pub(crate) fn start(
-        runtime: &Arc<Runtime>,
-        name: &str,
-        grant: Option<Grant>,
-    ) -> BoxFuture<'static, Option<Address<Mail>>> {
-        let agent = AgentRef::named(runtime, name).expect("an active agent has a kind");
-        let (system, shell) = (runtime.system.clone(), Self::new(agent.under(grant)));
-        Box::pin(async move { system.start(shell).await.ok() })
-    }
-
     fn new(agent: AgentRef) -> Self {
         Self {
             agent,
@@ -114,8 +105,9 @@ impl Shell {
         let idle_max = if matches!(mail, Mail::Evict) {
             Duration::ZERO
         } else {
-            self.agent.runtime.config.idle_after
+            self.agent.setup.config.idle_after
         };
+        self.refresh();
         // Every node of a cluster asks each busy agent for its status. This must not keep the agent busy.
         let is_probe = matches!(&mail, Mail::Request(it, _) if matches!(**it, Request::Status | Request::Expire));
         if !is_probe && !matches!(mail, Mail::Alarm | Mail::Evict) {
@@ -144,7 +136,7 @@ impl Shell {
                 }
             }
             // During a shutdown, services refuse calls and callers vanish. Neither may decide a turn.
-            _ if context.system().is_stopping()
+            _ if self.agent.runtime.is_stopping()
                 && !matches!(&mail, Mail::Done(_, done) if done.is_success()) =>
             {
                 return Ok(());
@@ -157,6 +149,7 @@ impl Shell {
             Mail::Done(epoch, done) => self.load().await?.done(epoch, *done),
             Mail::Alarm | Mail::Evict => {}
         }
+        self.refresh();
         let (is_closing, work) = (self.is_closing(), self.load().await?);
         if !is_closing {
             work.advance().await;
@@ -170,19 +163,42 @@ impl Shell {
         }
         self.enter(state);
         self.load().await?.release(context.address());
-        if is_idle && has_ended && self.agent.is_single_turn() {
+        // A caller on another node fetches the outcome with a request of its own.
+        let is_fetched =
+            !self.agent.runtime.is_relayed || self.used.elapsed() >= FETCH_WITHIN.min(idle_max);
+        if is_idle && has_ended && is_fetched && self.agent.is_single_turn() {
             [State::Running, State::Completed, State::Terminating]
                 .into_iter()
                 .for_each(|it| self.enter(it));
             return self.terminate(Request::Forget, context).await;
         }
-        if is_idle && self.used.elapsed() >= REST_AFTER.min(idle_max) {
+        if is_idle && self.used.elapsed() >= self.rest_after().min(idle_max) {
             self.load().await?.rest().await?;
             if self.used.elapsed() >= idle_max {
                 context.stop();
             }
         }
         Ok(())
+    }
+
+    fn rest_after(&self) -> Duration {
+        if self.agent.runtime.is_relayed && self.agent.is_single_turn() {
+            FETCH_WITHIN
+        } else {
+            REST_AFTER
+        }
+    }
+
+    /// Takes the definitions of a reload between two steps, where a restart would take them, too.
+    fn refresh(&mut self) {
+        let is_between =
+            self.work.as_ref().is_none_or(|it| it.running.is_empty() && it.allotment.is_none());
+        if is_between && self.agent.refresh() {
+            self.agent.runtime.update(self.agent.name(), |it| it.setup = self.agent.setup.clone());
+            if let Some(work) = &mut self.work {
+                work.agent = self.agent.clone();
+            }
+        }
     }
 
     fn is_closing(&self) -> bool {
@@ -230,13 +246,13 @@ impl Shell {
     }
 
     fn set_alarm(&mut self, context: &Context<Self>) {
-        let idle_after = self.agent.runtime.config.idle_after;
+        let idle_after = self.agent.setup.config.idle_after;
         let after = match &self.work {
             _ if self.is_closing() => None,
             None => Some(RELOAD.ceiling(self.failures.saturating_add(1))),
             Some(work) if !work.is_idle() => work.next_expiry(),
             Some(work) if work.is_resting => Some(idle_after.saturating_sub(self.used.elapsed())),
-            Some(_) => Some(REST_AFTER.min(idle_after).saturating_sub(self.used.elapsed())),
+            Some(_) => Some(self.rest_after().min(idle_after).saturating_sub(self.used.elapsed())),
         };
         let alarm = after.map(|after| context.send_after(after, Mail::Alarm));
         if let Some(former) = std::mem::replace(&mut self.alarm, alarm) {

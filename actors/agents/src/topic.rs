@@ -55,7 +55,7 @@ impl AgentRef {
         let publications = match &self.runtime.router {
             Some(router) => router.listen(topic, overflow).await?,
             None => {
-                let listeners = &self.runtime.bus.topics[topic].listeners;
+                let listeners = &pass.agent.setup.bus.topics[topic].listeners;
                 let queue = listeners.subscribe_with(SUBSCRIPTION_CAPACITY, overflow);
                 stream::unfold(queue, |mut it| async { Some(((it.recv().await?, it.lost()), it)) })
                     .boxed()
@@ -115,11 +115,13 @@ impl Listener {
 
 impl Pass {
     fn new(agent: &AgentRef, topic: &str) -> Result<Self, AgentError> {
-        if !agent.runtime.bus.topics.contains_key(topic) {
+        let mut agent = agent.clone();
+        agent.refresh();
+        if !agent.setup.bus.topics.contains_key(topic) {
             return Err(AgentError::NoSuchTopic(topic.into()));
         }
         let session = Box::new(Session::new(&agent.kind.agent.name));
-        Ok(Self { agent: agent.clone(), topic: topic.into(), session, recorded: BTreeMap::new() })
+        Ok(Self { agent, topic: topic.into(), session, recorded: BTreeMap::new() })
     }
 
     async fn receive(

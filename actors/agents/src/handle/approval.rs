@@ -55,7 +55,12 @@ impl AgentRef {
         verdict: Verdict,
         reason: &str,
     ) -> Result<(), AgentError> {
-        Self::pass_verdict((runtime, None), id, verdict, reason).await
+        match runtime.relay() {
+            Some(router) if reason.len() <= REASON_BYTES_MAX && id.len() < 512 => {
+                router.decide(id, verdict, reason).await
+            }
+            _ => Self::pass_verdict((runtime, None), id, verdict, reason).await,
+        }
     }
 
     /// Decides any approval under this reference's grant.

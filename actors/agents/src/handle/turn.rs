@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::relay::Replica;
 use super::{AgentRef, Approval};
 use crate::feed::{Progress, is_closed};
 use crate::mail::{Mail, Request, Response};
@@ -17,6 +18,8 @@ pub struct Turn {
     read: usize,
     has_details: bool,
     guard: Guard,
+    /// The source of the events, if the agent may be on another node.
+    replica: Option<Box<Replica>>,
 }
 
 /// An event of a [`Turn`]. The *details* appear only after [`Turn::with_details`].
@@ -64,9 +67,13 @@ struct Guard(AgentRef, Option<String>);
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        if let Some(id) = self.1.take()
-            && let Some(actor) = self.0.runtime.running(self.0.name())
-        {
+        let Some(id) = self.1.take() else { return };
+        if self.0.relay().is_some() {
+            if let Ok(tokio) = tokio::runtime::Handle::try_current() {
+                let agent = self.0.clone();
+                tokio.spawn(async move { drop(agent.request(Request::Revoke(id)).await) });
+            }
+        } else if let Some(actor) = self.0.runtime.running(self.0.name()) {
             let _ = actor.try_tell(Mail::Abandoned(id));
         }
     }
@@ -80,10 +87,16 @@ impl Turn {
         attached: Option<String>,
     ) -> Result<Self, AgentError> {
         let guard = Guard(agent.clone(), attached);
+        let relayed = agent.relay().and_then(|_| match &request {
+            Request::Begin(prompt) => Some(prompt.id.clone()),
+            Request::Join(id) => Some(id.clone()),
+            _ => None,
+        });
         let Response::Feed(feed) = agent.request(request).await? else {
             unreachable!("a response fits its request")
         };
-        Ok(Self { events: feed.subscribe(), read: 0, has_details: false, guard })
+        let replica = relayed.map(|id| Box::new(Replica::new(id, feed.clone())));
+        Ok(Self { events: feed.subscribe(), read: 0, has_details: false, guard, replica })
     }
 
     /// Adds the events for a user interface: reasoning, tokens, outages, and calls with their arguments and results.
@@ -100,13 +113,13 @@ impl Turn {
     pub(super) async fn read(&mut self, has_details: bool) -> Option<Event> {
         loop {
             let read = self.read;
-            let event = self
-                .events
-                .wait_for(|it| it.len() > read || is_closed(it))
-                .await
-                .ok()?
-                .get(read)?
-                .clone();
+            let is_ready = |events: &[Progress]| events.len() > read || is_closed(events);
+            while let Some(replica) = &mut self.replica
+                && !is_ready(&self.events.borrow())
+            {
+                Box::pin(replica.fetch(&self.guard.0)).await;
+            }
+            let event = self.events.wait_for(|it| is_ready(it)).await.ok()?.get(read)?.clone();
             self.read += 1;
             return Some(match event {
                 _ if event.is_detail() && !has_details => continue,
@@ -120,11 +133,12 @@ impl Turn {
                 Progress::ToolFinished(id, result) => Event::ToolFinished { id, result },
                 Progress::ApprovalRequested(agent, request) => {
                     let runtime = &self.guard.0.runtime;
-                    if !runtime.is_open(&agent, &request.id) {
+                    if self.replica.is_none() && !runtime.is_open(&agent, &request.id) {
                         continue;
                     }
-                    let agent =
-                        AgentRef::named(runtime, &agent).expect("an active agent has a kind");
+                    // A reload may have removed the kind, whose approvals can no longer be decided.
+                    let Ok(mut agent) = AgentRef::named(runtime, &agent) else { continue };
+                    agent.handle = self.guard.0.handle.clone();
                     Event::ApprovalRequested(Approval { request, agent })
                 }
                 Progress::Ended(outcome) => {
@@ -141,6 +155,11 @@ impl Turn {
     /// # Errors
     /// Returns [`AgentError::Interrupted`] if the agent has stopped or failed before the turn ended.
     pub async fn outcome(mut self) -> Result<Outcome, AgentError> {
+        while let Some(replica) = &mut self.replica
+            && !is_closed(&self.events.borrow())
+        {
+            Box::pin(replica.fetch_end(&self.guard.0)).await;
+        }
         let last =
             self.events.wait_for(|it| is_closed(it)).await.ok().and_then(|it| it.last().cloned());
         match last {

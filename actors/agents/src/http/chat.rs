@@ -39,7 +39,8 @@ pub(super) fn routes(agents: &Agents) -> Router {
 }
 
 async fn models(State(agents): State<Agents>) -> Json<Value> {
-    let kinds = agents.0.kinds.keys().map(|it| described(it));
+    let setup = agents.0.setup();
+    let kinds = setup.kinds.keys().map(|it| described(it));
     Json(json!({ "object": "list", "data": Vec::from_iter(kinds) }))
 }
 

@@ -98,7 +98,7 @@ impl Caller {
             labels: permit.holder.labels.clone(),
             tags: self.tags.clone(),
         };
-        let memory = agent.runtime.memory.as_ref().expect("the builder has checked the memory");
+        let memory = agent.setup.memory.as_ref().expect("the builder has checked the memory");
         memory.remember(note).await.map_err(|why| ToolError::Unknown(why.to_string()))?;
         Ok("stored".into())
     }

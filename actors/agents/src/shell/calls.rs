@@ -61,7 +61,7 @@ impl Work {
         if let Some(needs) = self.agent.kind.agent.needs_of(&tool)
             && self.allotment.as_ref().is_none_or(|it| it.0 != at)
         {
-            let (places, time) = (self.agent.runtime.places.clone(), self.remaining().time);
+            let (places, time) = (self.agent.setup.places.clone(), self.remaining().time);
             let allotment =
                 guarded(time, places.allot(self.agent.kind.agent.priority, needs.amounts()));
             self.plan(Step::Call(at), self.span.clone(), async move {
@@ -120,6 +120,20 @@ impl Work {
         Ok(())
     }
 
+    /// Returns whether calls must wait, because a service starts or stops with its module.
+    pub(super) async fn awaits_service(&mut self) -> bool {
+        if *self.agent.runtime.is_serving.borrow() {
+            return false;
+        }
+        for (service, _) in &self.agent.kind.agent.methods {
+            if self.agent.setup.lacks(service).await {
+                tracing::warn!(target: "umbel::agent", kind = self.session.kind, %service, "a turn waits until its module serves");
+                return true;
+            }
+        }
+        false
+    }
+
     /// Returns whether a tool runs. A delegation does not count, because it continues on any node.
     pub(super) fn is_calling(&self) -> bool {
         let mut open = self.session.open_calls();
@@ -173,7 +187,7 @@ impl Work {
     fn execute(&mut self, at: usize, provider: Provider, mut permit: Permit) {
         let allotment = self.allotment.take_if(|it| it.0 == at).map(|it| it.1);
         permit.holder.place =
-            allotment.as_ref().map(|it| self.agent.runtime.place_names[it.place].clone());
+            allotment.as_ref().map(|it| self.agent.setup.place_names[it.place].clone());
         let caller = self.caller(at);
         let (tool, trail, time) =
             (permit.tool(), self.agent.runtime.trail().clone(), self.remaining().time);

@@ -17,6 +17,9 @@ use crate::session::Change;
 use crate::turn::{self, Step};
 use crate::{AgentRef, End, Spent};
 
+/// Number of ended turns whose events are kept until the agent rests.
+const ENDED_FEEDS_MAX: usize = 16;
+
 impl Work {
     /// Cancels the turn with an id, or else the current one.
     pub(super) fn cancel(&mut self, id: Option<String>) {
@@ -79,6 +82,12 @@ impl Work {
         let end = outcome.end.name();
         metrics::counter!("umbel_agent_turns_total", "kind" => self.session.kind.clone(), "end" => end).increment(1);
         self.audit(Entry { tokens: outcome.spent.tokens, ..self.session.entry("turn", "", end) });
+        self.askers.remove(&id);
+        self.agent.runtime.update(self.agent.name(), |it| it.ended += 1);
+        if let Some(feed) = self.feeds.get(&id).filter(|_| self.agent.runtime.is_relayed) {
+            self.ended_feeds.push_front((id.clone(), feed.clone()));
+            self.ended_feeds.truncate(ENDED_FEEDS_MAX);
+        }
         self.events.extend(self.feeds.remove(&id).map(|feed| (feed, Progress::Ended(outcome))));
     }
 

@@ -39,7 +39,7 @@ impl Work {
         if spaces.is_empty() {
             return self.change(Change::Recalled(Recalled { warnings, ..Recalled::default() }));
         }
-        let memory = self.agent.runtime.memory.clone().expect("the builder has checked the memory");
+        let memory = self.agent.setup.memory.clone().expect("the builder has checked the memory");
         let within = RECALL_WITHIN.min(self.remaining().time);
         self.plan(Step::Recall, self.span.clone(), async move {
             let search = async {

@@ -27,7 +27,7 @@ impl Shell {
         }
         self.enter(State::Terminating);
         let runtime = self.agent.runtime.clone();
-        if let Some(memory) = &runtime.memory {
+        if let Some(memory) = &self.agent.setup.memory {
             memory.forget(self.agent.name()).await?;
         }
         self.terminate(Request::Forget, context).await?;

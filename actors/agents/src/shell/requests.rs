@@ -1,6 +1,7 @@
 //! The requests of callers.
 
 use serde_json::json;
+use tracing::Span;
 use umbel_trail::Entry;
 
 use super::work::{INTERRUPTED, Work};
@@ -58,6 +59,8 @@ impl Work {
         } else if let waiting @ WAITING_MAX.. = self.session.inbox.len() {
             return Err(AgentError::Busy { waiting });
         }
+        // A reload may have removed the kind. Its agents only finish their turns.
+        self.agent.runtime.setup().kind(&self.agent.kind.agent.name)?;
         if let Some(sender) = &prompt.sender {
             let arguments = &json!({ "from": sender });
             let labels = &(&self.session.labels | &prompt.labels);
@@ -71,6 +74,10 @@ impl Work {
             // A delegate has one task at a time, so its parent has given up all earlier ones.
             self.cancel_all();
         }
+        let asker = Span::current();
+        if !asker.is_disabled() {
+            self.askers.insert(id.clone(), asker);
+        }
         self.change(Change::Received(Box::new(prompt)));
         self.feed_of(&id)
     }
@@ -78,6 +85,9 @@ impl Work {
     fn feed_of(&mut self, id: &str) -> Result<Feed, AgentError> {
         if self.session.prompts().any(|it| it.id == id) {
             return Ok(self.feeds.entry(id.into()).or_default().clone());
+        }
+        if let Some((_, feed)) = self.ended_feeds.iter().find(|it| it.0 == id) {
+            return Ok(feed.clone());
         }
         let (ended, feed) = (self.session.outcomes.iter().find(|it| it.0 == id), Feed::default());
         feed.push(Progress::Ended(ended.ok_or(AgentError::Forgotten)?.1.clone()));

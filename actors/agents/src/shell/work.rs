@@ -2,7 +2,7 @@
 //!
 //! **Invariant:** no step starts, and no caller sees an outcome, before the changes that lead to it are durable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
@@ -35,6 +35,10 @@ pub(super) struct Work {
     pub(super) session: Session,
     /// The events of open turns, by the ids of their prompts.
     pub(super) feeds: BTreeMap<String, Feed>,
+    /// The events of turns that have just ended, for callers on other nodes.
+    pub(super) ended_feeds: VecDeque<(String, Feed)>,
+    /// The spans in which the open turns were requested, by the ids of their prompts.
+    pub(super) askers: BTreeMap<String, Span>,
     /// The events that wait for the commit.
     pub(super) events: Vec<(Feed, Progress)>,
     pub(super) is_resting: bool,
@@ -74,6 +78,8 @@ impl Work {
             session,
             log,
             feeds: BTreeMap::new(),
+            ended_feeds: VecDeque::new(),
+            askers: BTreeMap::new(),
             events: Vec::new(),
             is_resting: false,
             span: Span::none(),
@@ -103,6 +109,7 @@ impl Work {
         while !self.is_orphan() {
             if self.session.turn.is_some() && self.span.is_none() {
                 let Session { kind, id, .. } = &self.session;
+                let _asker = self.asker().entered();
                 self.span = tracing::debug_span!(
                     target: "umbel::agent", "invoke_agent",
                     otel.name = format_args!("invoke_agent {kind}"), otel.status_code = Empty, error.type = Empty,
@@ -120,6 +127,7 @@ impl Work {
                 Next::Change(change) => self.change(change),
                 Next::Recall => self.recall().await,
                 Next::Model => self.think(),
+                Next::Call(_) | Next::Recover(_) if self.awaits_service().await => break,
                 Next::Call(at) => self.call(at).await,
                 Next::Recover(at) => self.recover(at, INTERRUPTED.into()),
                 Next::Expire(at) => self.expire(at),
@@ -146,8 +154,16 @@ impl Work {
         span: Span,
         work: impl Future<Output = Done> + Send + 'static,
     ) {
+        let is_call = matches!(step, Step::Call(_));
         self.running.insert(step);
-        self.planned.push(Box::pin(work.instrument(span)));
+        // A filter may leave out the spans of agents. The trace must reach the tool all the same.
+        let asker = if is_call { self.asker() } else { Span::none() };
+        self.planned.push(Box::pin(work.instrument(span).instrument(asker)));
+    }
+
+    fn asker(&self) -> Span {
+        let span = self.session.turn.as_ref().and_then(|it| self.askers.get(&it.prompt.id));
+        span.cloned().unwrap_or_else(Span::none)
     }
 
     /// Makes the changes durable. Returns whether there were any.
@@ -206,6 +222,7 @@ impl Work {
             self.commit().await?;
         }
         self.is_resting = true;
+        self.ended_feeds = VecDeque::new();
         self.log.rest(self.session.dated_ms).await
     }
 

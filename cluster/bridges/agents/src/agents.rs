@@ -6,9 +6,10 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 use umbel_actors::Overflow;
-use umbel_agents::__private::Router;
+use umbel_agents::__private::{Control, Router};
 use umbel_agents::__private::{Expectation, Judged, concluded};
 use umbel_agents::schemars::JsonSchema;
 use umbel_agents::trail::Trail;
@@ -18,15 +19,12 @@ use umbel_agents::{
 };
 use umbel_cluster::{Node, TopicError};
 use umbel_derive::DebugAsDisplay;
+use umbel_ownership::__private::Declaration;
 use umbel_ownership::{EntityOptions, Ownership, OwnershipError};
 
 use crate::envelope::Keyring;
 use crate::seat::{Host, Order, SEATS, Seat};
 use crate::seats::{Seats, root_of};
-use crate::topic::Topic;
-
-/// Interval at which each node wakes the agents that have unfinished turns.
-const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
 /// Time for the status of one agent in a list. It covers a move after a crash.
 const STATUS_WITHIN: Duration = Duration::from_secs(10);
@@ -79,25 +77,9 @@ impl ClusterAgents {
         ownership: &Ownership,
         builder: AgentsBuilder,
     ) -> Result<Self, ClusterError> {
-        let keyring = Arc::new(Keyring::new(builder.sealing()));
-        let seats = Arc::new(Seats::new(keyring.clone()));
-        let agents = Self { local: builder.router(seats.clone()).start().await?, seats };
-        let local = agents.local.clone();
-        let open = |it: &str| Ok((it.into(), Arc::new(Topic::open(node, it, keyring.clone())?)));
-        let topics = local.topics().map(open).collect::<Result<_, TopicError>>()?;
-        let _ = agents.seats.topics.set(topics);
-        let host = Arc::new(Host { agents: local, ownership: ownership.clone(), keyring });
-        let options = EntityOptions::<Seat>::with_resources(host).end_with_lease();
-        let _ = agents.seats.entities.set(ownership.entities_with(SEATS, options).await?);
-        let (system, sweeper) = (node.system().clone(), agents.clone());
-        tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                () = system.stopped() => {}
-                () = sweeper.sweep() => {}
-            }
-        });
-        Ok(agents)
+        let (control, Membership { seats, .. }) =
+            Membership::start(node, ownership, builder, None).await?;
+        Ok(Self { local: control.detach(), seats })
     }
 
     /// Returns the agent of a kind for a key.
@@ -165,22 +147,55 @@ impl ClusterAgents {
     pub fn local(&self) -> &Agents {
         &self.local
     }
+}
 
-    async fn sweep(&self) {
-        loop {
-            match self.local.unfinished().await {
-                Ok(agents) => {
-                    let woken = stream::iter(agents).for_each_concurrent(64, |it| async move {
-                        let _ = self.seats.once::<Status>(it.name(), &Order::Status).await;
-                    });
-                    woken.await;
-                }
-                Err(why) => {
-                    tracing::warn!(target: "umbel::agent", %why, "cannot list the unfinished turns")
-                }
-            }
-            sleep(SWEEP_EVERY).await;
+/// The part of a node's agents in their cluster.
+pub struct Membership {
+    ownership: Ownership,
+    declaration: Declaration,
+    seats: Arc<Seats>,
+    agents: watch::Sender<Option<Agents>>,
+}
+
+impl Membership {
+    /// Starts the agents of a node, or those of one module, and offers seats for them.
+    ///
+    /// # Errors
+    /// Returns the errors of [`ClusterAgents::start`].
+    pub async fn start(
+        node: &Node,
+        ownership: &Ownership,
+        builder: AgentsBuilder,
+        module: Option<&str>,
+    ) -> Result<(Control, Self), ClusterError> {
+        let keyring = Arc::new(Keyring::new(builder.sealing()));
+        let seats = Arc::new(Seats::new(node, keyring.clone()));
+        let control = builder.router(seats.clone()).launch(module).await?;
+        for topic in Vec::from_iter(control.agents().topics()) {
+            seats.topic(topic).await?;
         }
+        let (agents, hosted) = watch::channel(Some(control.agents().clone()));
+        let host = Arc::new(Host { agents: hosted, ownership: ownership.clone(), keyring });
+        let options = || EntityOptions::<Seat>::with_resources(host.clone()).end_with_lease();
+        let name = module.map_or(SEATS.into(), |it| format!("{SEATS}.{it}"));
+        let declaration = Declaration::entities(&name, options())?;
+        if module.is_some() {
+            declaration.offer(ownership).await?;
+        }
+        let _ = seats.entities.set(ownership.entities_with(&name, options()).await?);
+        // An earlier start that has failed may have left its seats.
+        declaration.apply(ownership);
+        Ok((control, Self { ownership: ownership.clone(), declaration, seats, agents }))
+    }
+
+    /// Hands the seats of stopped agents to other nodes. Returns a line for each loss.
+    pub async fn end(&self, until: Instant) -> Vec<String> {
+        self.agents.send_replace(None);
+        // A leave hands everything over at once.
+        if self.ownership.node().system().is_ending() {
+            return Vec::new();
+        }
+        self.declaration.withdraw(&self.ownership, until).await
     }
 }
 

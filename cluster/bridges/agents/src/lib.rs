@@ -13,3 +13,9 @@ mod topic;
 
 pub use agents::{ClusterAgent, ClusterAgents, ClusterError};
 pub use anchors::NodeAnchors;
+
+/// Items for the other crates of Umbel. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::agents::Membership;
+}

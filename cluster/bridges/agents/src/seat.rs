@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio::time::Instant;
+use tracing::Instrument;
 use umbel_actors::simple::ActorResult;
 use umbel_actors::{Message, Reply};
 use umbel_agents::__private::digest;
@@ -45,8 +47,14 @@ pub(crate) enum Order {
     Cancel,
     Forget,
     Expire,
-    Refuse { id: String, by: Approver, reason: String },
+    Refuse {
+        id: String,
+        by: Approver,
+        reason: String,
+    },
     Transcript,
+    /// Only the agents of modules get this one, and they have seats of their own.
+    Relay(Value),
 }
 
 impl Order {
@@ -58,7 +66,8 @@ impl Order {
 
 /// The parts that the seats of a node share.
 pub(crate) struct Host {
-    pub(crate) agents: Agents,
+    /// `None` after their module has stopped them.
+    pub(crate) agents: watch::Receiver<Option<Agents>>,
     pub(crate) ownership: Ownership,
     pub(crate) keyring: Arc<Keyring>,
 }
@@ -103,8 +112,9 @@ impl Seat {
     fn serve(&mut self, Mail(text, reply): Mail, context: &EntityContext<'_, Self>) {
         let (host, name) = (context.resources().clone(), context.key());
         let grant = grant(&host.ownership, context).limited_by(context.leases());
-        let agent = host.agents.named(name).map(|it| it.under(Some(grant)));
-        self.agent = agent.clone().ok();
+        let agents = host.agents.borrow().clone().ok_or(AgentError::Stopped);
+        let agent = agents.and_then(|it| it.named(name)).map(|it| it.under(Some(grant)));
+        self.agent = agent.clone().ok().or(self.agent.take());
         let request = match self.read(&host.keyring, name, &text) {
             Ok(request) => request,
             Err(flaw) => {
@@ -127,10 +137,13 @@ impl Seat {
             return answer(json!(Err::<(), _>(AgentError::Busy { waiting })).to_string());
         }
         let order = order.map_err(|why| AgentError::Interrupted(why.to_string()));
-        self.orders.spawn(async move {
-            let result = async { execute(&agent?, order?).await }.await;
-            answer(json!(result).to_string());
-        });
+        self.orders.spawn(
+            async move {
+                let result = async { execute(&agent?, order?).await }.await;
+                answer(json!(result).to_string());
+            }
+            .in_current_span(),
+        );
     }
 
     fn read(&mut self, keyring: &Keyring, name: &str, text: &str) -> Result<Request, Flaw> {
@@ -185,6 +198,7 @@ async fn execute(agent: &AgentRef, order: Order) -> Result<Value, AgentError> {
         }
         Order::Status => return Ok(json!(agent.status().await?)),
         Order::Transcript => return Ok(json!(agent.transcript().await?)),
+        Order::Relay(request) => return agent.serve_relayed(request).await,
         Order::Send(prompt) => agent.begin(*prompt).await?.detach(),
         Order::Decide(id, verdict) => agent.decide_under_grant(&id, verdict, "").await?,
         Order::Refuse { id, by, reason } => {

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use serde_json::json;
-use tokio::sync::SetOnce;
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, SetOnce};
 use tokio::time::{Instant, sleep};
 use umbel_actors::Overflow;
 use umbel_agents::__private::{Publications, Router, digest};
 use umbel_agents::{AgentError, BoxFuture, Prompt, Publication, Verdict};
+use umbel_cluster::{Node, TopicError};
 use umbel_ownership::Entities;
 
 use crate::envelope::{Flaw, Keyring, Purpose};
@@ -23,13 +24,26 @@ const RETRY_WITHIN: Duration = Duration::from_secs(60);
 /// The seats of all agents, and their topics.
 pub(crate) struct Seats {
     pub(crate) entities: SetOnce<Entities<Seat>>,
-    pub(crate) topics: SetOnce<BTreeMap<String, Arc<Topic>>>,
+    node: Node,
+    topics: Mutex<BTreeMap<String, Arc<Topic>>>,
     keyring: Arc<Keyring>,
 }
 
 impl Seats {
-    pub(crate) fn new(keyring: Arc<Keyring>) -> Self {
-        Self { entities: SetOnce::new(), topics: SetOnce::new(), keyring }
+    pub(crate) fn new(node: &Node, keyring: Arc<Keyring>) -> Self {
+        Self { entities: SetOnce::new(), node: node.clone(), topics: Mutex::default(), keyring }
+    }
+
+    /// Returns a topic, and opens it at its first use.
+    pub(crate) async fn topic(&self, name: &str) -> Result<Arc<Topic>, TopicError> {
+        let mut topics = self.topics.lock().await;
+        if !topics.contains_key(name) {
+            topics.insert(
+                name.into(),
+                Arc::new(Topic::open(&self.node, name, self.keyring.clone())?),
+            );
+        }
+        Ok(topics[name].clone())
     }
 
     pub(crate) async fn once<T: DeserializeOwned>(
@@ -121,7 +135,10 @@ impl Router for Seats {
         topic: &'a str,
         publication: Publication,
     ) -> BoxFuture<'a, Result<(), AgentError>> {
-        Box::pin(async move { self.topics.wait().await[topic].publish(publication).await })
+        Box::pin(async move {
+            let topic = self.topic(topic).await;
+            topic.map_err(|why| AgentError::Denied(why.to_string()))?.publish(publication).await
+        })
     }
 
     fn listen<'a>(
@@ -129,7 +146,10 @@ impl Router for Seats {
         topic: &'a str,
         overflow: Overflow,
     ) -> BoxFuture<'a, Result<Publications, AgentError>> {
-        Box::pin(async move { self.topics.wait().await[topic].clone().listen(overflow).await })
+        Box::pin(async move {
+            let topic = self.topic(topic).await;
+            topic.map_err(|why| AgentError::Denied(why.to_string()))?.listen(overflow).await
+        })
     }
 
     fn decide<'a>(
@@ -156,6 +176,26 @@ impl Router for Seats {
                 other => other,
             }
         })
+    }
+
+    fn relay<'a>(
+        &'a self,
+        agent: &'a str,
+        request: Value,
+    ) -> BoxFuture<'a, Result<Value, AgentError>> {
+        Box::pin(async move { self.once(agent, &Order::Relay(request)).await })
+    }
+
+    fn relay_repeatedly<'a>(
+        &'a self,
+        agent: &'a str,
+        request: Value,
+    ) -> BoxFuture<'a, Result<Value, AgentError>> {
+        Box::pin(async move { self.repeated(agent, &Order::Relay(request)).await })
+    }
+
+    fn wake<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move { drop(self.once::<Value>(agent, &Order::Status).await) })
     }
 
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>> {

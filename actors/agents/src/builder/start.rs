@@ -1,0 +1,201 @@
+//! The start of the runtime, and the plan for its reload.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Once, OnceLock};
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use umbel_actors::storage::{DirStorage, Storage};
+use umbel_trail::__private::tree;
+use umbel_trail::{Entry, FolderAnchor, Trail, TrailOptions};
+
+use super::AgentsBuilder;
+use crate::bus::Bus;
+use crate::control::{Control, Fixed, Plan};
+use crate::enforcer::Enforcer;
+use crate::places::Places;
+use crate::pool::Pool;
+use crate::runtime::Runtime;
+use crate::setup::Setup;
+use crate::shell::parent;
+use crate::spelling::Spelling;
+use crate::{BoxFuture, FileSessions, Sealing, StartError, StoreError, maintenance, restrictions};
+
+#[doc(hidden)]
+impl AgentsBuilder {
+    /// Returns the storage, if one is set.
+    pub fn own_storage(&self) -> Option<Arc<dyn Storage>> {
+        self.storage.clone()
+    }
+
+    /// Returns whether a store of sessions is set.
+    pub fn has_sessions(&self) -> bool {
+        self.store.is_some()
+    }
+
+    /// Returns whether the builder would start services.
+    pub fn has_services(&self) -> bool {
+        !self.hosts.is_empty()
+    }
+
+    /// Returns the names of the kinds.
+    pub fn kinds(&self) -> Vec<String> {
+        self.agents.iter().map(|it| it.name.clone()).collect()
+    }
+
+    /// Starts the runtime. That of a module leaves [`Control::check`] and [`Control::serve`] to the caller.
+    ///
+    /// The future is in a box, so that it is compiled here and not in each program that awaits it.
+    pub fn launch(mut self, module: Option<&str>) -> BoxFuture<'_, Result<Control, StartError>> {
+        Box::pin(async move {
+            self.check().map_err(StartError::Invalid)?;
+            if let Some(folder) = self.folder.take().filter(|_| self.storage.is_none()) {
+                let opened = DirStorage::open(folder).await.map_err(StoreError::from)?;
+                self.storage = Some(Arc::new(opened));
+            }
+            for host in std::mem::take(&mut self.hosts) {
+                host(self.services.clone()).await.map_err(StartError::Invalid)?;
+            }
+            let storage = self
+                .storage
+                .clone()
+                .ok_or_else(|| StartError::Invalid("no storage is set; call `storage`".into()))?;
+            let Plan { setup, policy, spelling } = self.plan(None)?;
+            if module.is_none() {
+                setup.find_services().await?;
+            }
+            let Self { system, store, router, mut anchors, sealing, .. } = self;
+            if system.is_stopping() {
+                return Err(StartError::Invalid(format!(
+                    "the system {:?} is shutting down",
+                    system.name()
+                )));
+            }
+            let fixed = Fixed { storage: storage.clone(), anchors: anchors.len(), sealing };
+            anchors.push(Arc::new(FolderAnchor(storage.clone())));
+            let options =
+                TrailOptions { anchors, keep: setup.config.trail_keep, ..TrailOptions::default() };
+            // The trail opens first, so that refused agents never touch the sessions of running ones.
+            let trail = Trail::open_unsupervised(&system, storage.clone(), options).await?;
+            let opened = async {
+                let store = match store {
+                    Some(store) => store,
+                    None => Arc::new(FileSessions::new(storage).await?),
+                };
+                let busy = if router.is_none() && module.is_none() {
+                    store.busy().await?
+                } else {
+                    Vec::new()
+                };
+                Ok::<_, StoreError>((store, busy))
+            };
+            let opened = opened.await;
+            if opened.is_err() {
+                trail.close().await;
+            }
+            let (store, busy) = opened?;
+            trail.append(Entry::new("start", system.name(), "done"))?;
+            let tree = tree(&trail, &module.map_or("agents".into(), |it| format!("agents/{it}")));
+            let runtime = Arc::new(Runtime {
+                system,
+                name: tree.name().into(),
+                tree: OnceLock::new(),
+                topics: setup.bus.topics.keys().cloned().collect(),
+                setup: Mutex::new(setup),
+                store,
+                is_relayed: router.is_some() && module.is_some(),
+                router,
+                enforcer: Enforcer::new(policy, spelling, trail)?,
+                handles: watch::Sender::new(()),
+                is_serving: watch::Sender::new(false),
+                unresumed: Mutex::default(),
+                is_stopped: false.into(),
+                is_draining: false.into(),
+                policy_error: Mutex::default(),
+                active: Mutex::default(),
+                sweep_error: Mutex::default(),
+                unfenced_warning: Arc::new(Once::new()),
+                start: parent::start,
+            });
+            let control = Control::start(runtime.clone(), tree, fixed).await?;
+            if module.is_none() {
+                let left = maintenance::resume(control.agents(), &busy).await;
+                *runtime.unresumed.lock() = Some(left);
+                control.serve();
+            }
+            Ok(control)
+        })
+    }
+
+    /// Checks the definitions as a replacement for those of running agents, and changes nothing.
+    ///
+    /// # Errors
+    /// Returns [`StartError::Invalid`] as a start does, and for a change that needs an unload.
+    pub fn plan_for(mut self, running: &Control) -> Result<Plan, StartError> {
+        let (runtime, fixed) = (&running.agents().0, &running.fixed);
+        let former = runtime.setup();
+        let changes = [
+            ("storage", self.storage.as_ref().is_some_and(|it| !Arc::ptr_eq(it, &fixed.storage))),
+            ("anchor", self.anchors.len() != fixed.anchors),
+            (
+                "sealed",
+                self.sealing().map(Sealing::parts) != fixed.sealing.as_ref().map(Sealing::parts),
+            ),
+            ("trail_keep", self.config.trail_keep != former.config.trail_keep),
+        ];
+        if let Some((setting, _)) = changes.iter().find(|it| it.1) {
+            return Err(StartError::Invalid(format!(
+                "a reload cannot change `{setting}`; unload the module, and load it again"
+            )));
+        }
+        self.store = Some(runtime.store.clone());
+        self.router = runtime.router.clone();
+        self.check().map_err(StartError::Invalid)?;
+        self.plan(Some(&former))
+    }
+
+    fn plan(&mut self, former: Option<&Setup>) -> Result<Plan, StartError> {
+        let pool = |models: &Vec<_>| Arc::new(Pool::new(models.clone(), self.config.allocation));
+        let pools = self.models.iter().map(|(name, models)| (name.clone(), pool(models))).collect();
+        let (place_names, capacities) =
+            self.places.drain(..).map(|it| (it.0, it.1.amounts())).unzip();
+        let places = Places::new(capacities, self.config.allocation);
+        let mut kinds = BTreeMap::new();
+        for agent in &self.agents {
+            let invalid = |why| StartError::Invalid(format!("the kind {:?} {why}", agent.name));
+            if let Some((tools, _)) = agent.needs.iter().find(|it| !places.can_hold(it.1.amounts()))
+            {
+                return Err(invalid(format!(
+                    "has no place that is large enough for {tools:?}; add one by `place`"
+                )));
+            }
+            let kind = self.kind(agent.clone(), &pools).map_err(invalid)?;
+            if kinds.insert(agent.name.clone(), Arc::new(kind)).is_some() {
+                return Err(invalid("is defined twice".into()));
+            }
+        }
+        let lacks_tools = !kinds.values().all(|it| it.has_all_tools());
+        restrictions::check(&*self.policy, &kinds, |it| lacks_tools && it.may_be_tool())
+            .map_err(|why| StartError::Invalid(why.0))?;
+        let spelling = restrictions::labels(&*self.policy, &kinds)
+            .and_then(|it| Spelling::new(self.labels.take()).under(it))
+            .map_err(|why| StartError::Invalid(why.0))?;
+        let mut bus =
+            Bus::new(&self.agents, self.config.messages_per_second).map_err(StartError::Invalid)?;
+        if let Some(former) = former {
+            bus.inherit(&former.bus);
+        }
+        let setup = Arc::new(Setup {
+            services: self.services.clone(),
+            config: self.config.clone(),
+            kinds,
+            pools,
+            places,
+            place_names,
+            sources: self.sources.clone(),
+            memory: self.memory.clone(),
+            bus,
+        });
+        Ok(Plan { setup, policy: self.policy.clone(), spelling })
+    }
+}
