@@ -32,9 +32,17 @@ mod members;
 mod node;
 mod own_module;
 mod process;
+#[cfg(feature = "durable")]
+mod projections;
 mod settings;
 mod start;
+#[cfg(feature = "durable")]
+mod stored;
 
 pub use app::App;
 pub use builder::AppBuilder;
 pub use error::AppError;
+#[cfg(feature = "durable")]
+pub use projections::Projection;
+#[cfg(feature = "durable")]
+pub use stored::{Delivery, Publish, StoredEvent};

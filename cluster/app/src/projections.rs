@@ -1,0 +1,248 @@
+//! Projections that a module owns.
+
+use std::future::pending;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use tokio::sync::{oneshot, watch};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout, timeout_at};
+use umbel_actors::__private::stages::{Deadline, Stage, Staged};
+use umbel_actors::System;
+use umbel_database::sqlx::AnyConnection;
+use umbel_durable::{self as durable, Durable, Page, StoreError};
+use umbel_durable_sql::__private_sql::{Apply, Follower};
+use umbel_durable_sql::{ProjectError, SqlStore};
+use umbel_modules::__private::Part;
+use umbel_modules::Registration;
+use umbel_services::Failure;
+
+use crate::app::App;
+
+/// The function of a projection, as for [`SqlStore::follow`].
+///
+/// Each `async fn(&mut AnyConnection, &Page) -> Result<(), durable::Failure>` implements this trait. So does an async
+/// closure that names these types and can be cloned.
+pub trait Projection: Clone + Send + Sync + 'static {
+    /// Calls the function.
+    #[doc(hidden)]
+    fn apply_page<'a>(
+        &self,
+        connection: &'a mut AnyConnection,
+        page: &'a Page,
+    ) -> BoxFuture<'a, Result<(), durable::Failure>>;
+}
+
+impl<P: for<'a> Call<'a> + Clone + Send + Sync + 'static> Projection for P {
+    fn apply_page<'a>(&self, connection: &'a mut AnyConnection, page: &'a Page) -> Applied<'a> {
+        self.clone().boxed_call(connection, page)
+    }
+}
+
+type Applied<'a> = BoxFuture<'a, Result<(), durable::Failure>>;
+
+/// A function whose future is `Send`, which a bound with `AsyncFn` cannot require.
+trait Call<'a> {
+    fn boxed_call(self, connection: &'a mut AnyConnection, page: &'a Page) -> Applied<'a>;
+}
+
+impl<'a, P, F> Call<'a> for P
+where
+    P: FnOnce(&'a mut AnyConnection, &'a Page) -> F,
+    F: Future<Output = Result<(), durable::Failure>> + Send + 'a,
+{
+    fn boxed_call(self, connection: &'a mut AnyConnection, page: &'a Page) -> Applied<'a> {
+        Box::pin(self(connection, page))
+    }
+}
+
+/// The function of a projection, with its work outside the transactions.
+pub(crate) trait Reader: Apply {
+    /// Runs at each start of the module.
+    fn prepare(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Runs after each search for events, and after the commit of their page.
+    fn after_step(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+}
+
+/// A function of the program.
+struct Plain<P>(P);
+
+/// A projection of one instance of a module. Two instances may run together, as two nodes may.
+struct Owned {
+    system: System,
+    store: SqlStore,
+    kind: &'static str,
+    name: String,
+    reader: Arc<dyn Reader>,
+    task: Mutex<Option<Task>>,
+    failure: watch::Sender<Option<Failure>>,
+}
+
+/// The task of a projection. Dropping it undoes the page in progress.
+struct Task {
+    /// The task ends after its page when this is dropped.
+    running: Option<oneshot::Sender<()>>,
+    ended: Shared<BoxFuture<'static, ()>>,
+    abort: AbortHandle,
+}
+
+/// Adds the projection `name` of the kind `A` to a module.
+pub(crate) fn register<A: Durable>(
+    module: &mut Registration,
+    name: &str,
+    apply: impl Projection,
+) -> Result<(), Failure> {
+    add(module, A::KIND, name, Arc::new(Plain(apply)))
+}
+
+/// Adds a projection with any reader to a module.
+pub(crate) fn add(
+    module: &mut Registration,
+    kind: &'static str,
+    name: &str,
+    reader: Arc<dyn Reader>,
+) -> Result<(), Failure> {
+    let app = App::of(module)?;
+    app.require_database()?;
+    let owned = Arc::new(Owned {
+        system: module.system().clone(),
+        store: app.store().clone(),
+        kind,
+        name: name.to_owned(),
+        reader,
+        task: Mutex::default(),
+        failure: watch::Sender::new(None),
+    });
+    owned.follower()?;
+    module.system().add_staged(Arc::<Owned>::downgrade(&owned));
+    module.part(owned);
+    Ok(())
+}
+
+impl<P: Projection> Apply for Plain<P> {
+    fn apply<'a>(&'a self, connection: &'a mut AnyConnection, page: &'a Page) -> Applied<'a> {
+        let applied = AssertUnwindSafe(async move { self.0.apply_page(connection, page).await });
+        let panicked = |_| Err(durable::Failure::new("the function has panicked"));
+        Box::pin(applied.catch_unwind().map(move |it| it.unwrap_or_else(panicked)))
+    }
+}
+
+impl<P: Projection> Reader for Plain<P> {}
+
+impl Owned {
+    fn follower(&self) -> Result<Follower, ProjectError> {
+        Follower::new(self.store.clone(), self.kind, &self.name, self.reader.clone())
+    }
+
+    fn spawn(&self) -> Task {
+        let (running, stopped) = oneshot::channel();
+        let following = follow(self.follower(), self.reader.clone(), stopped);
+        let failure = self.failure.clone();
+        let task = tokio::spawn(async move {
+            if let Err(why) = following.await {
+                failure.send_replace(Some(Failure::new(why.to_string())));
+            }
+        });
+        let abort = task.abort_handle();
+        Task { running: Some(running), ended: task.map(drop).boxed().shared(), abort }
+    }
+}
+
+async fn follow(
+    follower: Result<Follower, ProjectError>,
+    reader: Arc<dyn Reader>,
+    mut stopped: oneshot::Receiver<()>,
+) -> Result<(), ProjectError> {
+    let mut follower = follower?;
+    loop {
+        let pause = follower.step().await?;
+        reader.after_step().await;
+        if timeout(pause, &mut stopped).await.is_ok() {
+            return Ok(());
+        }
+    }
+}
+
+impl Part for Owned {
+    fn name(&self) -> String {
+        format!("projection/{}", self.name)
+    }
+
+    fn start(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            if self.failure.send_replace(None).is_some() {
+                *self.task.lock() = None;
+            }
+            Ok(self.reader.prepare().await?)
+        })
+    }
+
+    fn serve(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut task = self.task.lock();
+            if task.as_ref().is_none_or(|it| it.running.is_none()) && !self.system.is_ending() {
+                *task = Some(self.spawn());
+            }
+        })
+    }
+
+    fn retired(&self) -> BoxFuture<'_, ()> {
+        self.pause()
+    }
+
+    fn pause(&self) -> BoxFuture<'_, ()> {
+        match &mut *self.task.lock() {
+            Some(task) => {
+                task.running = None;
+                Box::pin(task.ended.clone())
+            }
+            None => Box::pin(async {}),
+        }
+    }
+
+    fn stop(&self, until: Instant) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            let is_late = timeout_at(until, self.pause()).await.is_err();
+            let cut_off = self.task.lock().take().filter(|_| is_late);
+            let loss = |_| {
+                format!("the projection `{}` was cut off, and continues at its cursor", self.name)
+            };
+            Vec::from_iter(cut_off.map(loss))
+        })
+    }
+
+    fn failed(&self) -> BoxFuture<'_, Failure> {
+        Box::pin(async move {
+            let mut failures = self.failure.subscribe();
+            let failure = failures.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+            match failure {
+                Some(failure) => failure,
+                None => pending().await,
+            }
+        })
+    }
+}
+
+impl Staged for Owned {
+    fn stages(&self) -> &'static [Stage] {
+        &[Stage::StoredWork]
+    }
+
+    fn stop(self: Arc<Self>, _: Stage, deadline: Deadline) -> BoxFuture<'static, Vec<String>> {
+        Box::pin(async move { Part::stop(&*self, deadline.work).await })
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.abort.abort();
+    }
+}
