@@ -7,6 +7,7 @@
 mod certificates;
 mod hangs;
 mod readiness;
+mod serving;
 mod volume;
 
 use std::net::SocketAddr;
