@@ -79,6 +79,17 @@ pub struct ServiceHost<S> {
     options: HostOptions,
 }
 
+impl<S> Clone for ServiceHost<S> {
+    fn clone(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            instance: self.instance.clone(),
+            make: self.make.clone(),
+            options: self.options.clone(),
+        }
+    }
+}
+
 /// A service as a child of a supervisor, and a view of its state.
 pub struct ServiceChild {
     /// The child specification, for [`Supervisor::child`].
