@@ -16,6 +16,8 @@
 //!
 //! The page `docs/guides/applications.md` in the repository describes the deployments and their settings.
 
+#[cfg(feature = "agents")]
+mod agents;
 mod app;
 mod builder;
 mod closing;
@@ -31,9 +33,12 @@ mod members;
 #[cfg(feature = "ownership")]
 mod node;
 mod own_module;
+#[cfg(feature = "ownership")]
+mod owned;
 mod process;
 #[cfg(feature = "durable")]
 mod projections;
+mod register;
 mod settings;
 mod start;
 #[cfg(feature = "durable")]
@@ -44,5 +49,6 @@ pub use builder::AppBuilder;
 pub use error::AppError;
 #[cfg(feature = "durable")]
 pub use projections::Projection;
+pub use register::Register;
 #[cfg(feature = "durable")]
 pub use stored::{Delivery, Publish, StoredEvent};

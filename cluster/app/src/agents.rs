@@ -1,0 +1,202 @@
+//! The agents of a module.
+
+mod running;
+#[cfg(feature = "ownership")]
+mod subfolder;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use umbel_agents::__private::Plan;
+use umbel_agents::{AgentError, AgentRef, Agents, AgentsBuilder};
+use umbel_modules::__private::Part;
+use umbel_modules::{Failure, ModuleContext, Registration};
+
+use self::running::Running;
+use crate::app::App;
+
+impl App {
+    /// Returns the agent of a kind for a key, on whichever node it lives. This node must run the kind's module.
+    ///
+    /// The reference stays valid across reloads, but not after an unload.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Agents::get`], and [`AgentError::Stopped`] at the end of the application.
+    pub fn agent(&self, kind: &str, key: &str) -> Result<AgentRef, AgentError> {
+        let mut all = Vec::new();
+        for running in self.state::<Modules>().lock().values() {
+            match running.control.agents().get(kind, key) {
+                Err(AgentError::NoSuchKind { known, .. }) => all.extend(known),
+                other => return other,
+            }
+        }
+        if self.system().is_ending() {
+            return Err(AgentError::Stopped);
+        }
+        Err(AgentError::NoSuchKind { kind: kind.into(), known: all })
+    }
+
+    /// Returns the agents of a module, for their approvals, health and audit trail on this node.
+    ///
+    /// The application's own agents have the application's name.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Stopped`] if no module with this name runs agents on this node.
+    pub fn agents(&self, module: &str) -> Result<Agents, AgentError> {
+        let running = self.state::<Modules>().lock().get(module).cloned();
+        Ok(running.ok_or(AgentError::Stopped)?.control.agents().clone())
+    }
+}
+
+/// The running agents, by the names of their modules.
+type Modules = Mutex<BTreeMap<String, Arc<Running>>>;
+
+/// The agents as one instance of a module defines them.
+struct Definition {
+    context: ModuleContext,
+    modules: Arc<Modules>,
+    configure: Box<dyn Fn(AgentsBuilder) -> AgentsBuilder + Send + Sync>,
+    /// The agents for which this instance has started. Its restart must not undo a `reload_policy`.
+    started: Mutex<Weak<Running>>,
+    /// The definitions of a reload, until this instance serves.
+    plan: Mutex<Option<Plan>>,
+}
+
+/// Lets a module own agents.
+pub(crate) fn register(
+    module: &mut Registration,
+    configure: impl Fn(AgentsBuilder) -> AgentsBuilder + Send + Sync + 'static,
+) -> Result<(), Failure> {
+    let context = module.context().clone();
+    let modules = App::of(&context)?.state();
+    module.part(Arc::new(Definition {
+        context,
+        modules,
+        configure: Box::new(configure),
+        started: Mutex::default(),
+        plan: Mutex::default(),
+    }));
+    Ok(())
+}
+
+impl Definition {
+    fn running(&self) -> Option<Arc<Running>> {
+        self.modules.lock().get(self.context.name()).cloned()
+    }
+
+    fn builder(&self) -> Result<AgentsBuilder, Failure> {
+        let builder =
+            (self.configure)(Agents::builder(self.context.system(), self.context.services()));
+        if builder.has_services() {
+            return Err(Failure::new(
+                "register the services of tools with the module, and not with its agents",
+            ));
+        }
+        let kinds = builder.kinds();
+        for (module, running) in self.modules.lock().iter().filter(|it| it.0 != self.context.name())
+        {
+            if let Some(kind) = running.control.kinds().iter().find(|it| kinds.contains(it)) {
+                return Err(Failure::new(format!(
+                    "module '{module}' already has the agent kind {kind:?}; rename one of them"
+                )));
+            }
+        }
+        Ok(builder)
+    }
+}
+
+impl Part for Definition {
+    fn name(&self) -> String {
+        format!("agents/{}", self.context.name())
+    }
+
+    fn start(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async {
+            if self.running().is_some_and(|it| it.control.has_ended()) {
+                // The new agents take over the seats, and continue the turns.
+                let failed = self.modules.lock().remove(self.context.name());
+                drop(failed);
+            }
+            let running = match self.running() {
+                Some(running) if self.started.lock().ptr_eq(&Arc::downgrade(&running)) => running,
+                Some(running) => {
+                    let plan = self.builder()?.plan_for(&running.control)?;
+                    *self.plan.lock() = Some(plan);
+                    running
+                }
+                None => {
+                    let (app, module) = (App::of(&self.context)?, self.context.name());
+                    let running = Arc::new(Running::start(&app, module, self.builder()?).await?);
+                    self.modules.lock().insert(module.into(), running.clone());
+                    *self.plan.lock() = None;
+                    running
+                }
+            };
+            *self.started.lock() = Arc::downgrade(&running);
+            Ok(())
+        })
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async {
+            let Some(running) = self.running() else { return Ok(()) };
+            let checked = running.control.check(self.plan.lock().as_ref());
+            Ok(checked.await?)
+        })
+    }
+
+    fn serve(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let Some(running) = self.running() else { return };
+            let plan = self.plan.lock().take();
+            if let Some(plan) = plan {
+                running.control.apply(plan).await;
+            }
+            running.control.serve();
+        })
+    }
+
+    fn retired(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if let Some(running) = self.running() {
+                running.control.retire().await;
+            }
+        })
+    }
+
+    fn pause(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if let Some(running) = self.running() {
+                running.control.pause().await;
+            }
+        })
+    }
+
+    fn stop(&self, until: Instant) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            let Some(running) = self.modules.lock().remove(self.context.name()) else {
+                return Vec::new();
+            };
+            // A task of its own, so that a cancelled wait leaves no seats without agents.
+            tokio::spawn(async move { running.stop(until).await })
+                .await
+                .unwrap_or_else(|why| vec![why.to_string()])
+        })
+    }
+
+    fn failed(&self) -> BoxFuture<'_, Failure> {
+        Box::pin(async {
+            if let Some(running) = self.running() {
+                running.control.ended().await;
+                let is_wanted = self.running().is_some_and(|it| Arc::ptr_eq(&it, &running));
+                if is_wanted && !self.context.system().is_stopping() {
+                    return Failure::new("the supervisor of its agents has ended");
+                }
+            }
+            std::future::pending().await
+        })
+    }
+}

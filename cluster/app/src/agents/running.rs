@@ -1,0 +1,122 @@
+//! The running agents of a module, with the storage and the sessions that fit the deployment.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use umbel_actors::storage::{DirStorage, Storage, StorageError};
+use umbel_agents::__private::Control;
+use umbel_agents::AgentsBuilder;
+#[cfg(feature = "cluster-agents")]
+use umbel_cluster_agents::__private::Membership;
+use umbel_modules::Failure;
+
+use crate::app::App;
+use crate::settings::Deployment;
+
+const NEEDS_FEATURE: &str = "agents on several nodes need the feature `cluster-agents`; without it, each node would have its own conversations";
+
+pub(super) struct Running {
+    pub(super) control: Control,
+    #[cfg(feature = "cluster-agents")]
+    membership: Option<Membership>,
+}
+
+/// The storage of each module. It outlasts an unload, because a reference to an agent keeps its folder locked.
+#[derive(Default)]
+struct Storages(Mutex<BTreeMap<String, Arc<dyn Storage>>>);
+
+impl Running {
+    #[cfg(not(feature = "cluster-agents"))]
+    pub(super) async fn start(
+        app: &App,
+        module: &str,
+        mut builder: AgentsBuilder,
+    ) -> Result<Self, Failure> {
+        if app.is_clustered() {
+            return Err(Failure::new(NEEDS_FEATURE));
+        }
+        if builder.own_storage().is_none() {
+            builder = builder.storage(storage(app, module).await?);
+        } else if !app.is_alone() {
+            // The lock of the folder refuses a second development node.
+            storage(app, module).await?;
+        }
+        Ok(Self { control: builder.launch(Some(module)).await? })
+    }
+
+    #[cfg(feature = "cluster-agents")]
+    pub(super) async fn start(
+        app: &App,
+        module: &str,
+        mut builder: AgentsBuilder,
+    ) -> Result<Self, Failure> {
+        let storage = match builder.own_storage() {
+            Some(own) => own,
+            None => storage(app, module).await?,
+        };
+        if !builder.has_sessions() {
+            app.require_database()?;
+            let files = storage.list(&"sessions".parse()?).await.unwrap_or_default();
+            if files.iter().any(|it| !it.is_directory) {
+                return Err(Failure::new(
+                    "its storage has sessions, but the feature `cluster-agents` keeps them in the database; \
+                     call `sessions`, or remove the folder `sessions` to begin anew",
+                ));
+            }
+            builder = builder.sessions(umbel_memory::DatabaseSessions::open(app.database()).await?);
+        }
+        let builder = builder.storage(storage);
+        if app.is_alone() {
+            return Ok(Self { control: builder.launch(Some(module)).await?, membership: None });
+        }
+        let (control, membership) =
+            Membership::start(app.node(), app.ownership(), builder, Some(module)).await?;
+        Ok(Self { control, membership: Some(membership) })
+    }
+
+    pub(super) async fn stop(&self, until: Instant) -> Vec<String> {
+        let losses = self.control.stop(until).await;
+        #[cfg(feature = "cluster-agents")]
+        if let Some(membership) = &self.membership {
+            return [losses, membership.end(until).await].concat();
+        }
+        losses
+    }
+}
+
+async fn storage(app: &App, module: &str) -> Result<Arc<dyn Storage>, Failure> {
+    let storages = app.state::<Storages>();
+    if let Some(known) = storages.0.lock().get(module) {
+        return Ok(known.clone());
+    }
+    let storage = open(app, module).await?;
+    storages.0.lock().insert(module.into(), storage.clone());
+    Ok(storage)
+}
+
+async fn open(app: &App, module: &str) -> Result<Arc<dyn Storage>, Failure> {
+    #[cfg(feature = "ownership")]
+    if let Some(disk) = SIMDISK {
+        return Ok(Arc::new(
+            super::subfolder::Subfolder::open(disk, &format!("agents-{module}")).await?,
+        ));
+    }
+    match DirStorage::open(folder(app).join("agents").join(module)).await {
+        Err(why @ StorageError::InUse { .. }) if !cfg!(feature = "cluster-agents") => {
+            Err(Failure::new(format!("{why}; {NEEDS_FEATURE}")))
+        }
+        opened => Ok(Arc::new(opened?)),
+    }
+}
+
+/// Returns the folder of this node. Development nodes that cannot share sessions compete for that of the first.
+fn folder(app: &App) -> PathBuf {
+    let settings = &app.0.settings;
+    if settings.deployment == Deployment::Development && !cfg!(feature = "cluster-agents") {
+        return settings.folder_of(&format!("{}-1", settings.name));
+    }
+    app.folder().into()
+}

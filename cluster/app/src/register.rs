@@ -1,0 +1,270 @@
+//! The one list of parts, for modules and for the application itself.
+
+use std::sync::Arc;
+
+#[cfg(feature = "agents")]
+use umbel_agents::AgentsBuilder;
+#[cfg(feature = "durable")]
+use umbel_durable::{Durable, Options};
+use umbel_modules::{Event, ModuleContext, Registration};
+#[cfg(feature = "ownership")]
+use umbel_ownership::{EntityOptions, Ownable, entities::AsyncEntity};
+use umbel_services::{Failure, Service, ServiceHost};
+
+use crate::builder::AppBuilder;
+#[cfg(feature = "durable")]
+use crate::projections::Projection;
+#[cfg(feature = "durable")]
+use crate::stored::{Delivery, StoredEvent};
+
+mod sealed {
+    use super::{Failure, Registration};
+
+    pub trait Sealed {
+        /// Adds a part. An error fails the load of the module.
+        fn try_part(
+            &mut self,
+            add: impl FnOnce(&mut Registration) -> Result<(), Failure>,
+        ) -> &mut Self;
+    }
+
+    impl Sealed for Registration {
+        fn try_part(
+            &mut self,
+            add: impl FnOnce(&mut Registration) -> Result<(), Failure>,
+        ) -> &mut Self {
+            if let Err(why) = add(self) {
+                self.refuse(why.to_string());
+            }
+            self
+        }
+    }
+}
+
+/// The parts that a module of an [`App`](crate::App) can own, besides those of [`Registration`] itself.
+///
+/// They start with the module, get its new options at a reload, and stop at its unload. [`AppBuilder`] has the same
+/// methods, for parts that belong to no module.
+pub trait Register: sealed::Sealed {
+    /// Runs a kind of durable actors. [`App::get`](crate::App::get) returns one of them.
+    #[cfg(feature = "durable")]
+    fn durable<A: Durable>(&mut self) -> &mut Self {
+        self.durable_with::<A>(Options::new())
+    }
+
+    /// Runs a kind of durable actors with options.
+    #[cfg(feature = "durable")]
+    fn durable_with<A: Durable>(&mut self, options: Options) -> &mut Self {
+        self.try_part(|module| crate::durable::register::<A>(module, options))
+    }
+
+    /// Adds a resource for the turns of all kinds that are registered here. The `App`, the `ModuleContext` and the
+    /// `ServiceManager` always are resources.
+    #[cfg(feature = "durable")]
+    fn resource<T: Clone + Send + Sync + 'static>(&mut self, value: T) -> &mut Self {
+        self.try_part(|module| crate::durable::resource(module, value))
+    }
+
+    /// Keeps tables up to date with the events of a kind. The name identifies its stored position.
+    #[cfg(feature = "durable")]
+    fn projection<A: Durable>(&mut self, name: &str, apply: impl Projection) -> &mut Self {
+        self.try_part(|module| crate::projections::register::<A>(module, name, apply))
+    }
+
+    /// Handles each stored event of a type on one replica, with retries.
+    #[cfg(feature = "durable")]
+    fn on_stored_event<E: StoredEvent, F>(
+        &mut self,
+        handle: impl Fn(E, Delivery) -> F + Send + Sync + 'static,
+    ) -> &mut Self
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.on_stored_event_with(crate::stored::options(), handle)
+    }
+
+    /// Handles stored events with the attempts, pauses and concurrency of `options`.
+    #[cfg(feature = "durable")]
+    fn on_stored_event_with<E: StoredEvent, F>(
+        &mut self,
+        options: Options,
+        handle: impl Fn(E, Delivery) -> F + Send + Sync + 'static,
+    ) -> &mut Self
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.try_part(|module| crate::stored::register(module, options, handle))
+    }
+
+    /// Runs entities under a name. [`App::entities`](crate::App::entities) returns them.
+    #[cfg(feature = "ownership")]
+    fn entities<E: AsyncEntity<Resources: Default>>(&mut self, name: &str) -> &mut Self {
+        self.entities_with::<E>(name, EntityOptions::new())
+    }
+
+    /// Runs entities with options.
+    #[cfg(feature = "ownership")]
+    fn entities_with<E: AsyncEntity>(
+        &mut self,
+        name: &str,
+        options: EntityOptions<E>,
+    ) -> &mut Self {
+        self.try_part(|module| crate::owned::entities(module, name, options))
+    }
+
+    /// Runs an actor on one node of the cluster. A reload starts it anew. [`App::singleton`](crate::App::singleton) returns it.
+    #[cfg(feature = "ownership")]
+    fn singleton<O: Ownable<Form>, Form>(
+        &mut self,
+        name: &str,
+        make: impl Fn() -> O + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.try_part(|module| crate::owned::singleton(module, name, make))
+    }
+
+    /// Runs agents. `configure` sets their model, their policy and their kinds.
+    #[cfg(feature = "agents")]
+    fn agents(
+        &mut self,
+        configure: impl Fn(AgentsBuilder) -> AgentsBuilder + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.try_part(|module| crate::agents::register(module, configure))
+    }
+}
+
+impl Register for Registration {}
+
+impl AppBuilder {
+    /// Runs a kind of durable actors. [`App::get`](crate::App::get) returns one of them.
+    #[cfg(feature = "durable")]
+    pub fn durable<A: Durable>(self) -> Self {
+        self.durable_with::<A>(Options::new())
+    }
+
+    /// Runs a kind of durable actors with options.
+    #[cfg(feature = "durable")]
+    pub fn durable_with<A: Durable>(self, options: Options) -> Self {
+        self.with(options, |module, options| module.durable_with::<A>(options))
+    }
+
+    /// Adds a resource for the turns of all kinds that are registered here. The `App`, the `ModuleContext` and the
+    /// `ServiceManager` always are resources.
+    #[cfg(feature = "durable")]
+    pub fn resource<T: Clone + Send + Sync + 'static>(self, value: T) -> Self {
+        self.with(value, |module, value| module.resource(value))
+    }
+
+    /// Keeps tables up to date with the events of a kind. The name identifies its stored position.
+    #[cfg(feature = "durable")]
+    pub fn projection<A: Durable>(self, name: &str, apply: impl Projection) -> Self {
+        let name = name.to_owned();
+        self.with(apply, move |module, apply| module.projection::<A>(&name, apply))
+    }
+
+    /// Handles each stored event of a type on one replica, with retries.
+    #[cfg(feature = "durable")]
+    pub fn on_stored_event<E: StoredEvent, F>(
+        self,
+        handle: impl Fn(E, Delivery) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.on_stored_event_with(crate::stored::options(), handle)
+    }
+
+    /// Handles stored events with the attempts, pauses and concurrency of `options`.
+    #[cfg(feature = "durable")]
+    pub fn on_stored_event_with<E: StoredEvent, F>(
+        self,
+        options: Options,
+        handle: impl Fn(E, Delivery) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.with(Arc::new(handle), move |module, handle| {
+            module.on_stored_event_with(options.clone(), move |event: E, delivery| {
+                handle(event, delivery)
+            })
+        })
+    }
+
+    /// Runs entities under a name. [`App::entities`](crate::App::entities) returns them.
+    #[cfg(feature = "ownership")]
+    pub fn entities<E: AsyncEntity<Resources: Default>>(self, name: &str) -> Self {
+        self.entities_with::<E>(name, EntityOptions::new())
+    }
+
+    /// Runs entities with options.
+    #[cfg(feature = "ownership")]
+    pub fn entities_with<E: AsyncEntity>(self, name: &str, options: EntityOptions<E>) -> Self {
+        let name = name.to_owned();
+        self.with(options, move |module, options| module.entities_with(&name, options))
+    }
+
+    /// Runs an actor on one node of the cluster. A reload starts it anew. [`App::singleton`](crate::App::singleton) returns it.
+    #[cfg(feature = "ownership")]
+    pub fn singleton<O: Ownable<Form>, Form>(
+        self,
+        name: &str,
+        make: impl Fn() -> O + Send + Sync + 'static,
+    ) -> Self {
+        let name = name.to_owned();
+        self.with(Arc::new(make), move |module, make| module.singleton(&name, move || make()))
+    }
+
+    /// Runs agents. `configure` sets their model, their policy and their kinds.
+    #[cfg(feature = "agents")]
+    pub fn agents(
+        self,
+        configure: impl Fn(AgentsBuilder) -> AgentsBuilder + Send + Sync + 'static,
+    ) -> Self {
+        self.with(Arc::new(configure), |module, configure| {
+            module.agents(move |agents| configure(agents))
+        })
+    }
+
+    /// Adds a service, as [`Registration::service`] does.
+    pub fn service<S: Service>(self, host: ServiceHost<S>) -> Self {
+        self.with(host, |module, host| module.service(host))
+    }
+
+    /// Adds a supervised background task, as [`Registration::task`] does.
+    pub fn task<F>(
+        self,
+        name: &str,
+        run: impl Fn(ModuleContext) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        let name = name.to_owned();
+        self.with(Arc::new(run), move |module, run| module.task(&name, move |context| run(context)))
+    }
+
+    /// Handles the events of a topic on each replica, as [`Registration::on_event`] does.
+    pub fn on_event<E: Event, F>(
+        self,
+        handle: impl Fn(E, ModuleContext) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.with(Arc::new(handle), |module, handle| {
+            module.on_event(move |event: E, context| handle(event, context))
+        })
+    }
+
+    /// Calls `add` with a clone of `value` for each instance of the application's own module.
+    fn with<T: Clone + Send + Sync + 'static>(
+        self,
+        value: T,
+        add: impl Fn(&mut Registration, T) -> &mut Registration + Send + Sync + 'static,
+    ) -> Self {
+        self.register(move |module| {
+            add(module, value.clone());
+            Ok(())
+        })
+    }
+}
