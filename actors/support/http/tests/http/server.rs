@@ -13,7 +13,9 @@ use reqwest::Client;
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
-use umbel_http::{Bearer, HttpOptions, HttpServer, Readiness, Routes, Secret, StartError};
+use umbel_http::{
+    Bearer, HttpOptions, HttpServer, Readiness, RouteDeadline, Routes, Secret, StartError,
+};
 use umbel_testkit::clock;
 
 use crate::support::{Raw, TIMEOUT, get as fetch, problem, read, serve, until, url};
@@ -286,4 +288,47 @@ async fn an_upgraded_connection_keeps_its_slot_and_has_no_timeouts() {
     assert_eq!(server.connections(), 1);
     drop(client);
     until(|| server.connections() == 0).await;
+}
+
+#[tokio::test]
+async fn after_an_announced_shutdown_has_begun_an_idle_connection_takes_one_more_request() {
+    let server = serve(&Routes::new(), HttpOptions::default()).await;
+    let request = "HEAD /healthz HTTP/1.1\r\nhost: x\r\n\r\n";
+    clock::frozen(async {
+        let mut proxy = Raw::connect(&server).await;
+        proxy.send(request).await;
+        proxy.head().await;
+        server.announce_shutdown();
+        let closed = async { while TcpStream::connect(server.addresses()[0]).await.is_ok() {} };
+        // The first call is cancelled.
+        tokio::select! {
+            _ = server.drain(TIMEOUT) => panic!("the idle connection was closed"),
+            () = closed => {}
+        }
+        proxy.send(request).await;
+        let head = proxy.head().await;
+        assert!(head.starts_with("HTTP/1.1 200") && head.contains("connection: close"), "{head}");
+    })
+    .await;
+    assert_eq!(server.drain(TIMEOUT).await, 0);
+}
+
+#[tokio::test]
+async fn a_route_can_have_a_longer_or_shorter_deadline_than_its_server() {
+    let routes = Routes::new();
+    let server = serve(&routes, HttpOptions::default()).await;
+    let (long, gate, is_begun) = waiting();
+    let short = get(std::future::pending::<()>).layer(RouteDeadline::new(Duration::from_millis(1)));
+    let router = long.route("/short", short).layer(RouteDeadline::new(Duration::MAX));
+    routes.mount("/m", router).unwrap().keep();
+    let body = problem(fetch(&server, "/m/short").await).await;
+    assert_eq!(body["detail"], "the handler did not respond within 1ms");
+
+    let mut client = Raw::connect(&server).await;
+    client.send("GET /m HTTP/1.1\r\nhost: x\r\n\r\n").await;
+    until(|| is_begun.load(Ordering::SeqCst)).await;
+    clock::jump(Duration::from_secs(3600)).await;
+    assert_eq!(read(&server, "/healthz").await.0, 200);
+    gate.add_permits(1);
+    assert!(client.head().await.starts_with("HTTP/1.1 200"));
 }
