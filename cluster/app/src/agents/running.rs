@@ -99,7 +99,7 @@ async fn storage(app: &App, module: &str) -> Result<Arc<dyn Storage>, Failure> {
 
 async fn open(app: &App, module: &str) -> Result<Arc<dyn Storage>, Failure> {
     #[cfg(feature = "ownership")]
-    if let Some(disk) = SIMDISK {
+    if let Some(disk) = app.node().simulation().and_then(|it| it.storage()) {
         return Ok(Arc::new(
             super::subfolder::Subfolder::open(disk, &format!("agents-{module}")).await?,
         ));
@@ -116,7 +116,7 @@ async fn open(app: &App, module: &str) -> Result<Arc<dyn Storage>, Failure> {
 fn folder(app: &App) -> PathBuf {
     let settings = &app.0.settings;
     if settings.deployment == Deployment::Development && !cfg!(feature = "cluster-agents") {
-        return settings.folder_of(&format!("{}-1", settings.name));
+        return settings.folder_of(&settings.node_name(1));
     }
     app.folder().into()
 }
