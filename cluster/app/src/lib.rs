@@ -21,6 +21,8 @@ mod agents;
 mod app;
 mod builder;
 mod closing;
+#[cfg(all(feature = "code", target_os = "linux"))]
+mod code;
 #[cfg(feature = "database")]
 mod database;
 #[cfg(feature = "durable")]

@@ -17,35 +17,16 @@ use crate::projections::Projection;
 #[cfg(feature = "durable")]
 use crate::stored::{Delivery, StoredEvent};
 
-mod sealed {
-    use super::{Failure, Registration};
-
-    pub trait Sealed {
-        /// Adds a part. An error fails the load of the module.
-        fn try_part(
-            &mut self,
-            add: impl FnOnce(&mut Registration) -> Result<(), Failure>,
-        ) -> &mut Self;
-    }
-
-    impl Sealed for Registration {
-        fn try_part(
-            &mut self,
-            add: impl FnOnce(&mut Registration) -> Result<(), Failure>,
-        ) -> &mut Self {
-            if let Err(why) = add(self) {
-                self.refuse(why.to_string());
-            }
-            self
-        }
-    }
-}
-
 /// The parts that a module of an [`App`](crate::App) can own, besides those of [`Registration`] itself.
 ///
 /// They start with the module, get its new options at a reload, and stop at its unload. [`AppBuilder`] has the same
 /// methods, for parts that belong to no module.
-pub trait Register: sealed::Sealed {
+pub trait Register {
+    /// Adds a part. An error fails the load of the module.
+    #[doc(hidden)]
+    fn try_part(&mut self, add: impl FnOnce(&mut Registration) -> Result<(), Failure>)
+    -> &mut Self;
+
     /// Runs a kind of durable actors. [`App::get`](crate::App::get) returns one of them.
     #[cfg(feature = "durable")]
     fn durable<A: Durable>(&mut self) -> &mut Self {
@@ -130,9 +111,25 @@ pub trait Register: sealed::Sealed {
     ) -> &mut Self {
         self.try_part(|module| crate::agents::register(module, configure))
     }
+
+    /// Runs untrusted code as a service of this name, with the methods `RunCode` and `ValidateCode`.
+    #[cfg(all(feature = "code", target_os = "linux"))]
+    fn code(&mut self, name: &str, options: umbel_code::CodeOptions) -> &mut Self {
+        self.try_part(|module| crate::code::register(module, name, options))
+    }
 }
 
-impl Register for Registration {}
+impl Register for Registration {
+    fn try_part(
+        &mut self,
+        add: impl FnOnce(&mut Registration) -> Result<(), Failure>,
+    ) -> &mut Self {
+        if let Err(why) = add(self) {
+            self.refuse(why.to_string());
+        }
+        self
+    }
+}
 
 impl AppBuilder {
     /// Runs a kind of durable actors. [`App::get`](crate::App::get) returns one of them.
@@ -223,6 +220,13 @@ impl AppBuilder {
         self.with(Arc::new(configure), |module, configure| {
             module.agents(move |agents| configure(agents))
         })
+    }
+
+    /// Runs untrusted code as a service of this name, with the methods `RunCode` and `ValidateCode`.
+    #[cfg(all(feature = "code", target_os = "linux"))]
+    pub fn code(self, name: &str, options: umbel_code::CodeOptions) -> Self {
+        let name = name.to_owned();
+        self.with(options, move |module, options| module.code(&name, options))
     }
 
     /// Adds a service, as [`Registration::service`] does.

@@ -6,7 +6,7 @@ use umbel_services::{
 };
 
 use crate::code::QUEUE_WAIT;
-use crate::{Code, Done, Run, RunError, SyntaxError};
+use crate::{Code, CodeOptions, Done, Run, RunError, SyntaxError};
 
 /// The method `run_code`. The call's deadline should exceed the run's time limit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -32,8 +32,18 @@ impl Code {
     ///
     /// A [`RunError`] becomes a failure with its [code](RunError::code).
     pub fn service(&self, name: &str) -> ServiceHost<Self> {
-        let (code, options) = (self.clone(), self.options());
-        ServiceHost::new(name, move || code.clone()).options(HostOptions {
+        let code = self.clone();
+        Self::service_from(name, self.options(), move || code.clone())
+    }
+
+    /// Returns the service of code execution that has not started yet.
+    #[doc(hidden)]
+    pub fn service_from(
+        name: &str,
+        options: &CodeOptions,
+        code: impl Fn() -> Self + Send + Sync + 'static,
+    ) -> ServiceHost<Self> {
+        ServiceHost::new(name, code).options(HostOptions {
             workers: options.runs_max,
             queue: options.queue,
             deadline: options.limits.time + QUEUE_WAIT,
