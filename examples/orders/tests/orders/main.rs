@@ -2,7 +2,11 @@
 
 mod ledger;
 #[cfg(unix)]
+mod postgres;
+#[cfg(unix)]
 mod processes;
+#[cfg(target_os = "linux")]
+mod rolling;
 mod saga;
 #[cfg(target_os = "linux")]
 mod simulation;
