@@ -22,11 +22,12 @@ pub struct SimStorage {
     life: u64,
     /// `None` outside a world, where a sync takes no time.
     syncs: Option<Arc<Syncs>>,
+    trail_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl SimStorage {
     pub(super) fn new(disk: Disk, life: u64) -> Self {
-        Self { disk, life, syncs: None }
+        Self { disk, life, syncs: None, trail_lock: Arc::default() }
     }
 
     pub(crate) fn with_syncs(self, syncs: Syncs) -> Self {
@@ -65,6 +66,10 @@ impl SimStorage {
 }
 
 impl Storage for SimStorage {
+    fn trail_lock(&self) -> Option<Arc<tokio::sync::Mutex<()>>> {
+        Some(self.trail_lock.clone())
+    }
+
     fn take_lock_identity(&self) -> Option<String> {
         let (machine, mut state) = (self.syncs.as_ref()?.machine(), self.disk.0.lock());
         let is_first =
