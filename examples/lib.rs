@@ -53,6 +53,8 @@ pub mod pages {
     pub mod agents_memory {}
     #[doc = include_str!("../docs/guides/agents/models.md")]
     pub mod agents_models {}
+    #[doc = include_str!("../docs/guides/agents/modules.md")]
+    pub mod agents_modules {}
     #[doc = include_str!("../docs/guides/agents/outages.md")]
     pub mod agents_outages {}
     #[doc = include_str!("../docs/guides/agents/mcp.md")]
@@ -70,6 +72,8 @@ pub mod pages {
     pub mod agents_tools_and_memory {}
     #[doc = include_str!("../docs/guides/agents/typed-answers.md")]
     pub mod agents_typed_answers {}
+    #[doc = include_str!("../docs/guides/applications.md")]
+    pub mod applications {}
     #[doc = include_str!("../docs/guides/changing-messages.md")]
     pub mod changing_messages {}
     #[doc = include_str!("../docs/guides/children.md")]

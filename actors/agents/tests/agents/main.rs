@@ -14,6 +14,8 @@ mod outages;
 mod policies;
 mod prompts;
 mod refusals;
+mod relay;
+mod supervision;
 mod teams;
 mod topics;
 mod turns;

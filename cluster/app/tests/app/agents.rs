@@ -1,0 +1,255 @@
+//! Agents that a module owns.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::timeout;
+use umbel::App;
+use umbel::agents::{Agent, AgentError, AgentRef, Event, Prompt, Rules, Script};
+use umbel::app::Register;
+use umbel::modules::{ConfigFormat, Dependents, Failure, Module, Registration, RuntimeConfig};
+use umbel::services::ServiceHost;
+use umbel_testkit::agents::{MINUTE, Pay, Shop, approval, has, lenient, say, until};
+
+/// The version whose policy allows nothing, and which has the kind `extra`.
+const STRICT: u64 = 100;
+
+/// The version whose tool has no service.
+const BROKEN: u64 = 101;
+
+const MODES: [&str; 2] = ["production", "development"];
+
+#[derive(Clone, Default)]
+struct Support {
+    shop: Shop,
+    version: Arc<AtomicU64>,
+}
+
+impl Module for Support {
+    fn name(&self) -> &str {
+        "support"
+    }
+
+    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        let (shop, version) = (self.shop.clone(), self.version.load(SeqCst));
+        module.service(ServiceHost::new("shop", move || shop.clone())).agents(move |agents| {
+            let pay = |cents| Script::new().calls(Pay { cents }).echoes();
+            let model = Script::new()
+                .says(format!("version {version}"))
+                .when("pay", pay(1))
+                .when("much", pay(9000));
+            let desk =
+                Agent::new("desk").tool::<Pay>(if version == BROKEN { "none" } else { "shop" });
+            let agents = agents.model(model).agent(desk);
+            match version {
+                STRICT => agents.policy(Rules::new()).agent(Agent::new("extra")),
+                _ => agents.policy(lenient()),
+            }
+        });
+        Ok(())
+    }
+}
+
+impl Support {
+    async fn start(&self, folder: &Path, mode: &str) -> App {
+        let config =
+            RuntimeConfig::parse(&format!("[app]\nmode = {mode:?}"), ConfigFormat::Toml, [])
+                .unwrap();
+        let module = self.clone();
+        App::builder("shop")
+            .module(move || module.clone())
+            .config(config)
+            .isolated(folder)
+            .start()
+            .await
+            .unwrap()
+    }
+
+    async fn reload(&self, app: &App, version: u64) -> Result<(), String> {
+        self.version.store(version, SeqCst);
+        app.runtime().reload("support").await.map(drop).map_err(|why| why.to_string())
+    }
+
+    fn payments(&self) -> usize {
+        self.shop.paid.lock().len()
+    }
+}
+
+fn desk(app: &App, key: impl ToString) -> AgentRef {
+    app.agent("desk", &key.to_string()).unwrap()
+}
+
+async fn end(app: &App) {
+    app.agents("support").unwrap().trail().verify().await.unwrap();
+    let report = app.shutdown(MINUTE).await;
+    assert!(report.is_clean(), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn during_20_reloads_no_ask_fails_and_no_session_is_lost() {
+    for mode in MODES {
+        let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+        let app = support.start(folder.path(), mode).await;
+        let agents = [0, 1, 2].map(|key| desk(&app, key));
+        for version in 1..=20 {
+            let asks = join_all(agents.iter().map(|it| say(it, "pay")));
+            let (answers, reloaded) = tokio::join!(asks, async {
+                until(async || support.payments() as u64 >= 3 * (version - 1) + version % 2).await;
+                support.reload(&app, version).await
+            });
+            reloaded.unwrap();
+            assert_eq!(answers, ["paid 1"; 3]);
+            assert_eq!(say(&agents[0], "hello").await, format!("version {version}"));
+        }
+        assert_eq!(support.payments(), 60);
+        let messages = agents[1].messages().await.unwrap();
+        assert_eq!(messages.iter().filter(|it| it.text() == "pay").count(), 20);
+        end(&app).await;
+    }
+}
+
+#[tokio::test]
+async fn a_reload_replaces_the_policy_and_the_kinds_and_a_refused_one_changes_nothing() {
+    let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+    let app = support.start(folder.path(), "production").await;
+    support.reload(&app, STRICT).await.unwrap();
+    has(support.reload(&app, BROKEN).await.unwrap_err(), "no service \"none\"");
+    has(say(&desk(&app, "ada"), "pay").await, "denied");
+    let extra = app.agent("extra", "ada").unwrap();
+    assert_eq!(say(&extra, "hello").await, "version 100");
+    support.reload(&app, 1).await.unwrap();
+    assert!(matches!(app.agent("extra", "ada"), Err(AgentError::NoSuchKind { .. })));
+    assert!(extra.ask("hello").await.is_err());
+    end(&app).await;
+}
+
+#[tokio::test]
+async fn an_open_approval_outlasts_an_unload_and_a_restart() {
+    for mode in MODES {
+        let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+        let app = support.start(folder.path(), mode).await;
+        let former = desk(&app, "ada");
+        approval(&mut former.begin(Prompt::new("much").id("1")).await.unwrap()).await;
+        app.runtime().unload("support", Dependents::Refuse).await.unwrap();
+        assert_eq!(former.ask("hello").await, Err(AgentError::Stopped));
+        app.runtime().load_known("support").await.unwrap();
+        until(async || app.agents("support").unwrap().approvals().len() == 1).await;
+        drop(former);
+        end(&app).await;
+
+        let next = support.start(folder.path(), mode).await;
+        let mut turn = desk(&next, "ada").join("1").await.unwrap();
+        approval(&mut turn).await.grant("eve").await.unwrap();
+        assert_eq!(timeout(MINUTE, turn.outcome()).await.unwrap().unwrap().text, "paid 9000");
+        end(&next).await;
+    }
+}
+
+#[tokio::test]
+async fn a_shutdown_finishes_a_running_turn() {
+    for mode in MODES {
+        let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+        let app = support.start(folder.path(), mode).await;
+        let (ada, receipts) = (desk(&app, "ada"), support.shop.receipts.lock().await);
+        let ending = async {
+            until(async || support.payments() == 1).await;
+            end(&app).await;
+        };
+        let (answer, (), ()) = tokio::join!(say(&ada, "pay"), ending, async {
+            until(async || app.system().is_ending()).await;
+            drop(receipts);
+        });
+        assert_eq!(answer, "paid 1");
+    }
+}
+
+#[tokio::test]
+async fn a_turn_that_outlasts_the_shutdown_is_in_the_report() {
+    let folder = tempfile::tempdir().unwrap();
+    let app = App::builder("shop")
+        .agents(|it| it.model(Script::new().echoes().delay(60 * MINUTE)).agent(Agent::new("desk")));
+    let app = app.isolated(folder.path()).start().await.unwrap();
+    desk(&app, "ada").begin("hello").await.unwrap().detach();
+    has(app.shutdown(Duration::from_secs(1)).await, "agents/shop/desk (turns that were cut off");
+}
+
+#[tokio::test]
+async fn two_modules_can_have_agents_but_not_the_same_kind() {
+    let folder = tempfile::tempdir().unwrap();
+    let start = |kind| {
+        let app = App::builder("shop")
+            .agents(move |it| it.model(Script::new().echoes()).agent(Agent::new(kind)));
+        app.module(Support::default).isolated(folder.path().join(kind)).start()
+    };
+    has(start("desk").await.unwrap_err(), "already has the agent kind \"desk\"");
+    let app = start("echo").await.unwrap();
+    assert_eq!(say(&app.agent("echo", "ada").unwrap(), "hello").await, "hello");
+    assert_eq!(say(&desk(&app, "ada"), "hello").await, "version 0");
+    end(&app).await;
+}
+
+#[tokio::test]
+async fn when_the_tree_of_the_agents_is_killed_their_module_starts_them_again() {
+    for mode in MODES {
+        let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+        let app = support.start(folder.path(), mode).await;
+        say(&desk(&app, "ada"), Prompt::new("pay").id("1")).await;
+        let tree = app
+            .system()
+            .trees(1000)
+            .0
+            .into_iter()
+            .find(|it| it.name() == "agents/support")
+            .unwrap();
+        tree.cell().kill();
+        tree.ended().await;
+        let ask = async || app.agent("desk", "bob")?.ask("hello").await;
+        until(async || ask().await.is_ok()).await;
+        assert_eq!(say(&desk(&app, "ada"), Prompt::new("pay").id("1")).await, "paid 1");
+        assert_eq!(support.payments(), 1);
+        end(&app).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_nodes_share_each_conversation_and_run_a_repeated_prompt_once() {
+    let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+    let apps = [
+        support.start(folder.path(), "development").await,
+        support.start(folder.path(), "development").await,
+    ];
+    for key in 0..8 {
+        let both = apps.each_ref().map(|app| desk(app, key));
+        let answers = join_all(both.iter().map(|it| say(it, Prompt::new("pay").id("job")))).await;
+        assert_eq!(answers, ["paid 1"; 2]);
+        for agent in &both {
+            let (mut turn, mut text) = (agent.begin("hello").await.unwrap(), String::new());
+            while let Some(event) = timeout(MINUTE, turn.next()).await.unwrap() {
+                match event {
+                    Event::Text(piece) => text += &piece,
+                    Event::Retry => text.clear(),
+                    _ => {}
+                }
+            }
+            assert_eq!(text, "version 0");
+            // The drop of this turn cancels it.
+            approval(&mut agent.begin("much").await.unwrap()).await;
+            until(async || agent.status().await.unwrap().open_turns == 0).await;
+        }
+    }
+    apps[0].runtime().unload("support", Dependents::Refuse).await.unwrap();
+    for key in 0..8 {
+        let messages = desk(&apps[1], key).messages().await.unwrap();
+        assert_eq!(messages.iter().filter(|it| it.text() == "hello").count(), 2);
+    }
+    apps[0].runtime().load_known("support").await.unwrap();
+    end(&apps[1]).await;
+    for key in 0..8 {
+        assert_eq!(say(&desk(&apps[0], key), Prompt::new("pay").id("job")).await, "paid 1");
+    }
+    assert_eq!(support.payments(), 8);
+    end(&apps[0]).await;
+}
