@@ -156,6 +156,18 @@ impl<E: Error> From<E> for Failure {
     }
 }
 
+impl From<Failure> for Box<dyn Error + Send + Sync> {
+    fn from(why: Failure) -> Self {
+        Box::new(CallError::Failed(why))
+    }
+}
+
+impl From<Failure> for Box<dyn Error> {
+    fn from(why: Failure) -> Self {
+        Box::new(CallError::Failed(why))
+    }
+}
+
 /// Returns whether the error of a handle says no more than that a call has no answer.
 fn is_unanswered(why: &dyn Error) -> bool {
     why.source().is_some_and(|it| {
@@ -220,6 +232,11 @@ mod tests {
             methods::Error::Failed(anyhow::Error::from(AskError::Dropped).context("sold out"));
         assert!(failed.source().is_some());
         assert_eq!(Failure::from(failed), Failure::new("sold out"));
+    }
+
+    #[test]
+    fn a_boxed_failure_prints_its_text() {
+        assert_eq!(format!("{:?}", Box::<dyn Error>::from(Failure::new("sold out"))), "sold out");
     }
 
     #[test]
