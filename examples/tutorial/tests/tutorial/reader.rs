@@ -20,7 +20,7 @@ use crate::shell::Shell;
 const TIMEOUT: Duration = Duration::from_secs(360);
 
 /// The ports on the pages.
-const PORTS: [&str; 6] = [":7401", ":7402", ":7403", ":8081", ":8082", ":8083"];
+const PORTS: [&str; 3] = [":8081", ":8082", ":8083"];
 
 /// Commands that only look. The reader repeats them until the cluster has got as far as the page.
 const VIEWS: [&str; 3] = ["umbel members", "umbel status", "umbel why"];
@@ -30,7 +30,7 @@ pub(crate) struct Reader {
     cargo: Cargo,
     folder: TempDir,
     /// A socket for each of [`PORTS`]. It never listens, and keeps its port free for the node.
-    sockets: [TcpSocket; 6],
+    sockets: [TcpSocket; 3],
 }
 
 impl Reader {
