@@ -46,7 +46,7 @@ spec:
     metadata:
       labels: { app: visits }
     spec:
-      # 5 s before SIGTERM, 45 s to leave, 5 s for the last requests, and 5 s to spare.
+      # `shutdown_within`, and 5 s to spare.
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       topologySpreadConstraints:
@@ -72,10 +72,20 @@ spec:
       containers:
         - name: node
           image: visits:0.1.0
-          args: ["visits-nodes:7401", visits-0, visits-1, visits-2]
           env:
             - name: POD_IP
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            # With IPv6, write "[$(POD_IP)]:7401" and so on.
+            - { name: UMBEL_RUNTIME_CLUSTER__LISTEN, value: "$(POD_IP):7401" }
+            - { name: UMBEL_RUNTIME_APP__PROBES, value: "$(POD_IP):7402" }
+            - { name: UMBEL_RUNTIME_HTTP__LISTEN, value: "$(POD_IP):8080" }
+            - { name: UMBEL_RUNTIME_CLUSTER__CERTIFICATES, value: /certs }
+            - { name: UMBEL_RUNTIME_CLUSTER__DNS, value: "visits-nodes:7401" }
+            - { name: UMBEL_RUNTIME_CLUSTER__VOTERS, value: "[visits-0, visits-1, visits-2]" }
+            - { name: UMBEL_RUNTIME_APP__FOLDER, value: /data }
+            # A pod that gives up restarts ever more rarely, and would then miss the other voters.
+            - { name: UMBEL_RUNTIME_APP__START_WITHIN, value: 1h }
+            - { name: UMBEL_RUNTIME_APP__SHUTDOWN_WITHIN, value: 55s }
           ports:
             - { name: links, containerPort: 7401 }
             - { name: probes, containerPort: 7402 }
@@ -84,12 +94,9 @@ spec:
             httpGet: { path: /healthz, port: probes }
             timeoutSeconds: 5
           readinessProbe:
-            httpGet: { path: /readyz, port: probes }
+            httpGet: { path: /readyz, port: http }
             periodSeconds: 2
             failureThreshold: 2
-          lifecycle:
-            # The Service `visits` stops sending requests to the pod meanwhile.
-            preStop: { sleep: { seconds: 5 } }
           resources:
             requests: { cpu: 250m, memory: 128Mi }
           securityContext:

@@ -1,6 +1,6 @@
 """Runs the pods of examples/kubernetes/visits.yaml from their unpacked image: unshare --net pods.py BUNDLE.
 
-This script stands in for the kubelet, for DNS and for cert-manager's CSI driver. It takes the arguments, variables,
+This script stands in for the kubelet, for DNS and for cert-manager's CSI driver. It takes the variables,
 volumes and probes from the manifest. It needs root, and a network namespace of its own for the manifest's ports.
 """
 
@@ -75,11 +75,12 @@ class Pod:
         for pod in pods.values():
             (pod.root / "etc/hosts").write_text("".join(f"{it.ip} {SET['serviceName']}\n" for it in pods.values()))
         fields = {"status.podIP": self.ip, "metadata.name": name}
-        self.env = dict(it.split("=", 1) for it in IMAGE["env"])
+        self.env = dict(it.split("=", 1) for it in IMAGE["env"]) | {"KUBERNETES_SERVICE_HOST": "127.0.0.1"}
         for it in CONTAINER["env"]:
-            self.env[it["name"]] = it.get("value") or fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
+            value = it.get("value") or fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
+            self.env[it["name"]] = re.sub(r"\$\((\w+)\)", lambda found: self.env[found[1]], value)
         log = self.log.open("a")
-        self.process = self.execute(*IMAGE["args"], *CONTAINER["args"], stdout=log, stderr=log)
+        self.process = self.execute(*IMAGE["args"], stdout=log, stderr=log)
 
     def execute(self, *command, **options):
         user = "--userspec={runAsUser}:{runAsGroup} --groups={fsGroup}".format(**SECURITY).split()
@@ -115,7 +116,10 @@ class Pod:
             return None
 
     def passes(self, probe):
-        return self.request(**CONTAINER[probe]["httpGet"]) is not None
+        try:
+            return self.request(**CONTAINER[probe]["httpGet"]) is not None
+        except OSError:
+            return False
 
     def wait(self):
         status = self.process.wait(SPEC["terminationGracePeriodSeconds"])
@@ -155,6 +159,9 @@ def check():
     for metric in sorted(set(re.findall(r"umbel_[a-z_]+", alerts))):
         until(metric, lambda: f"# TYPE {metric} " in first.request("probes", "/metrics"))
     assert names[2] in first.execute("umbel", "members", stdout=subprocess.PIPE).communicate()[0]
+
+    # The disks of existing deployments have the voter's file here.
+    assert (first.mounts["data"] / "voter/ownership.journal").exists()
 
     first.renew()
     first.process.send_signal(signal.SIGHUP)
