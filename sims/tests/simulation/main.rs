@@ -41,6 +41,8 @@ mod sigint;
 mod sockets;
 mod sql;
 mod store;
+#[cfg(feature = "app")]
+mod stored_events;
 mod sweep;
 mod threads;
 mod versions;
