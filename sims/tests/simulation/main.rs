@@ -4,6 +4,8 @@
 
 #[cfg(feature = "command")]
 mod approvals;
+#[cfg(feature = "app")]
+mod apps;
 mod attention;
 #[cfg(feature = "command")]
 mod busy;

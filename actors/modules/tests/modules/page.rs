@@ -31,6 +31,8 @@ fn known(text: &str) -> BTreeSet<String> {
 fn the_page_has_all_keys_of_a_runtime_and_no_others() {
     for (name, text) in [
         ("runtime", "zz = 1"),
+        ("runtime app", "[app]\nzz = 1"),
+        ("runtime cluster", "[cluster]\nzz = 1"),
         ("runtime database", "[database]\nzz = 1"),
         ("runtime http", "[http]\nzz = 1"),
         ("runtime http admin", "[http.admin]\nzz = 1"),

@@ -1,0 +1,256 @@
+//! The same application under different settings.
+
+use std::future::pending;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tempfile::tempdir;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+use umbel::App;
+use umbel::app::{AppBuilder, AppError};
+use umbel::cluster::{Authority, IssueOptions};
+use umbel::database::sqlx;
+use umbel::http::axum::{Router, routing::get};
+use umbel::modules::{ConfigFormat, Failure, Module, ModuleContext, RuntimeConfig};
+use umbel_testkit::until;
+
+const LONG: Duration = Duration::from_secs(60);
+
+/// The lease outlasts the pauses of a starved machine.
+const PRODUCTION: &str = "app.mode = 'production'\ncluster.lease = '30s'\n";
+
+#[derive(Default, Serialize, Deserialize)]
+struct Counter {
+    count: u64,
+}
+
+#[umbel::actor(durable)]
+impl Counter {
+    pub fn add(&mut self) -> u64 {
+        self.count += 1;
+        self.count
+    }
+}
+
+#[derive(Default)]
+struct Cart;
+
+#[umbel::actor(entity(key = u64))]
+impl Cart {
+    pub fn touch(&mut self) {}
+}
+
+fn shop(folder: &Path, settings: &str) -> AppBuilder {
+    let config = RuntimeConfig::parse(settings, ConfigFormat::Toml, []).unwrap();
+    App::builder("shop").isolated(folder).config(config)
+}
+
+async fn counting(folder: &Path, settings: &str) -> Result<App, AppError> {
+    shop(folder, settings).durable::<Counter>().entities::<Cart>("carts").start().await
+}
+
+async fn add(app: &App) -> u64 {
+    let (id, mut count) = (app.system().random(), None);
+    until(LONG, "the counter answers", async || {
+        count = app.get::<Counter>("x").add().once(id).await.ok();
+        count.is_some()
+    })
+    .await;
+    count.unwrap()
+}
+
+async fn touch(app: &App) {
+    let cart = CartRef::entity(&app.entities::<Cart>("carts").await.unwrap(), 1_u64);
+    until(LONG, "the entity answers", async || cart.touch().await.is_ok()).await;
+}
+
+async fn end(app: &App) {
+    let report = app.shutdown(LONG).await;
+    assert!(report.is_clean(), "{report}");
+    timeout(LONG, app.run()).await.unwrap().unwrap();
+    assert!(app.database().is_closed());
+}
+
+/// Issues a certificate, and returns the settings that use it.
+fn certified(folder: &Path, node: &str) -> String {
+    let authority = Authority::load_or_create(folder.join("ca"), "shop".parse().unwrap()).unwrap();
+    let issued = authority.issue(&node.parse().unwrap(), &IssueOptions::new()).unwrap();
+    issued.save(folder.join(node), umbel::cluster::Overwrite::Refuse).unwrap();
+    format!("[cluster]\ncertificates = '{node}'\nnode = '{node}'\nlisten = '127.0.0.1:0'\n")
+}
+
+#[tokio::test]
+async fn development_nodes_in_one_folder_form_a_cluster_and_reuse_free_names() {
+    let folder = tempdir().unwrap();
+    let start = || counting(folder.path(), "");
+    let (first, second) = tokio::try_join!(start(), start()).unwrap();
+    assert_eq!((add(&first).await, add(&second).await), (1, 2));
+    assert_ne!(first.folder(), second.folder());
+    assert_eq!(first.http_addresses(), []);
+    end(&first).await;
+    let third = start().await.unwrap();
+    assert_eq!((third.folder(), add(&third).await), (first.folder(), 3));
+}
+
+#[tokio::test]
+async fn a_production_process_on_sqlite_has_no_address_and_refuses_a_second_one() {
+    let folder = tempdir().unwrap();
+    let app = counting(folder.path(), PRODUCTION).await.unwrap();
+    assert_eq!((app.node().address(), add(&app).await), (None, 1));
+    touch(&app).await;
+    for settings in [PRODUCTION, ""] {
+        let why = counting(folder.path(), settings).await.unwrap_err();
+        assert!(why.to_string().contains("another process"), "{why}");
+    }
+    end(&app).await;
+    assert_eq!(add(&counting(folder.path(), PRODUCTION).await.unwrap()).await, 2);
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_second_production_process_on_postgres_starts_only_after_the_first() {
+    let Some(server) = umbel_testkit::postgres::Server::start() else { return };
+    let folder = tempdir().unwrap();
+    let database = format!("database.url = '{}'\n", server.url("postgres"));
+    let first = counting(folder.path(), &format!("{PRODUCTION}{database}")).await.unwrap();
+    assert_eq!(add(&first).await, 1);
+    let impatient = format!("{PRODUCTION}{database}app.start_within = '2s'");
+    let why = counting(folder.path(), &impatient).await.unwrap_err();
+    assert!(why.to_string().contains("another process"), "{why}");
+    let patient = format!("{database}app.mode = 'production'");
+    let (second, ()) = tokio::join!(counting(folder.path(), &patient), end(&first));
+    assert_eq!(add(&second.unwrap()).await, 2);
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn nodes_find_each_other_in_postgres_and_remove_stale_rows() {
+    /// Version 1 of the table, with the row of a node that was killed.
+    const STALE: &str =
+        "INSERT INTO umbel_member (address, node, seen) VALUES ('', 'old', '2020-01-01')";
+    let Some(server) = umbel_testkit::postgres::Server::start() else { return };
+    let folder = tempdir().unwrap();
+    let start = async |node| {
+        let settings = format!(
+            "database.url = '{}'\n{}",
+            server.url("postgres"),
+            certified(folder.path(), node)
+        );
+        counting(folder.path(), &settings).await.unwrap()
+    };
+    let a = start("a").await;
+    sqlx::query(STALE).execute(a.database().pool()).await.unwrap();
+    let b = start("b").await;
+    assert_eq!((add(&a).await, add(&b).await), (1, 2));
+    end(&a).await;
+    until(LONG, "only b has a row", async || {
+        let nodes = sqlx::query_scalar::<_, String>("SELECT node FROM umbel_member");
+        nodes.fetch_all(b.database().pool()).await.unwrap() == ["b"]
+    })
+    .await;
+    assert_eq!(add(&b).await, 3);
+}
+
+#[tokio::test]
+async fn voters_without_a_database_run_entities_and_refuse_durable_actors() {
+    let folder = tempdir().unwrap();
+    let settings = certified(folder.path(), "a") + "voters = ['a']";
+    let quick = |node: umbel::cluster::NodeBuilder| {
+        let mut config = umbel::cluster::NodeConfig::default();
+        config.peers.backoff_max = Duration::from_millis(500);
+        node.config(config)
+    };
+    let app = shop(folder.path(), &settings)
+        .with_node(quick)
+        .entities::<Cart>("carts")
+        .start()
+        .await
+        .unwrap();
+    touch(&app).await;
+    assert!(app.get::<Counter>("x").add().tell().await.is_err());
+    end(&app).await;
+    let why = counting(folder.path(), &settings).await.unwrap_err();
+    assert!(why.to_string().contains("DATABASE_URL"), "{why}");
+    assert!(!folder.path().join("shop.db").exists());
+}
+
+#[tokio::test]
+async fn a_wrong_setting_ends_the_start_with_one_line_that_names_it() {
+    for (settings, named) in [
+        ("app.mode = 'production'\ncluster.listen = '127.0.0.1:0'", "cluster.certificates"),
+        ("cluster.voters = ['a']", "cluster.certificates"),
+        ("cluster.certificates = 'x'", "cluster.listen"),
+        ("cluster = { certificates = 'x', listen = '127.0.0.1:0' }", "PostgreSQL"),
+        ("cluster = { certificates = 'x', listen = '127.0.0.1:0', voters = ['a'] }", "tls.crt"),
+        ("cluster.node = '../a'", "cluster.node"),
+        ("cluster.lease = '1h'", "lease"),
+        ("http.listen = '[::]:0'", "loopback"),
+    ] {
+        let folder = tempdir().unwrap();
+        let why = format!("{:?}", shop(folder.path(), settings).start().await.unwrap_err());
+        assert!(why.contains(named) && !why.contains('\n'), "{settings}: {why}");
+    }
+}
+
+/// Shows its application, and then fails or never starts.
+struct Stuck(tokio::sync::mpsc::Sender<App>, Option<Failure>);
+
+impl Module for Stuck {
+    fn name(&self) -> &str {
+        "stuck"
+    }
+
+    async fn on_startup(&self, context: &ModuleContext) -> Result<(), Failure> {
+        self.0.send(App::of(context)?).await?;
+        match &self.1 {
+            Some(why) => Err(why.clone()),
+            None => pending().await,
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_failed_or_abandoned_start_leaves_nothing_running() {
+    let folder = tempdir().unwrap();
+    let (sender, mut apps) = tokio::sync::mpsc::channel(1);
+    let start = |failure: Option<Failure>| {
+        let sender = sender.clone();
+        shop(folder.path(), PRODUCTION)
+            .module(move || Stuck(sender.clone(), failure.clone()))
+            .start()
+    };
+    let why = start(Some(Failure::new("no licence"))).await.unwrap_err();
+    assert!(why.to_string().contains("no licence"), "{why}");
+    let app = apps.recv().await.unwrap();
+    assert!(app.system().is_stopping() && app.database().is_closed());
+    let app = tokio::select! {
+        started = start(None) => panic!("{started:?}"),
+        app = apps.recv() => app.unwrap(),
+    };
+    until(LONG, "the database is closed", async || app.database().is_closed()).await;
+}
+
+#[tokio::test]
+async fn a_request_that_outlasts_the_deadline_makes_the_end_unclean() {
+    let (folder, entered) = (tempdir().unwrap(), Arc::new(Notify::new()));
+    let notify = entered.clone();
+    let endless = get(async move || {
+        notify.notify_one();
+        pending::<()>().await;
+    });
+    let app = shop(folder.path(), PRODUCTION)
+        .routes(Router::new().route("/", endless))
+        .start()
+        .await
+        .unwrap();
+    let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
+    let get = |path| client.get(format!("http://{}{path}", app.http_addresses()[0])).send();
+    until(LONG, "it is ready", async || get("/readyz").await.unwrap().status() == 200).await;
+    tokio::spawn(get("/"));
+    timeout(LONG, entered.notified()).await.unwrap();
+    assert!(!app.shutdown(Duration::from_millis(200)).await.is_clean());
+    assert!(matches!(timeout(LONG, app.run()).await, Ok(Err(AppError::Unclean(_)))));
+}

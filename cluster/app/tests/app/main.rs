@@ -1,0 +1,12 @@
+//! Tests of whole applications.
+
+mod agents;
+mod code;
+mod deployments;
+mod durable_traces;
+mod http_calls;
+mod http_ends;
+mod http_paths;
+mod kinds;
+mod processes;
+mod stored;

@@ -1,0 +1,194 @@
+//! Applications that have a process of their own, with its environment, its signals and its exit status.
+#![cfg(unix)]
+
+use std::future::pending;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::tempdir;
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::{Child, ChildStderr, Command};
+use tokio::time::timeout;
+use umbel::App;
+use umbel::http::axum::{Router, routing::get};
+use umbel::modules::{Failure, Module, ModuleContext, RuntimeOptions};
+use umbel_testkit::receiver::Receiver;
+
+const LONG: Duration = Duration::from_secs(90);
+
+const PROGRAM: &str = "TEST_APP_PROGRAM";
+
+struct Stuck;
+
+impl Module for Stuck {
+    fn name(&self) -> &str {
+        "stuck"
+    }
+
+    async fn on_startup(&self, _: &ModuleContext) -> Result<(), Failure> {
+        pending().await
+    }
+}
+
+/// Runs the application instead of the test, if this is the process that the test has started.
+async fn be_the_child() {
+    let Ok(program) = std::env::var(PROGRAM) else { return };
+    let app = App::builder("shop");
+    let ended = match program.as_str() {
+        "loop" => {
+            app.start().await.unwrap();
+            pending().await
+        }
+        "stuck" => app.module(|| Stuck).run().await,
+        "failing" => {
+            let mut options = RuntimeOptions::default();
+            options.intensity.restarts = 0;
+            options.module_intensity.restarts = 0;
+            let (started, has_started) = tokio::sync::watch::channel(false);
+            let failing = move |_| {
+                let mut has_started = has_started.clone();
+                async move {
+                    has_started.wait_for(|it| *it).await?;
+                    Err(Failure::new("broken"))
+                }
+            };
+            let app = app
+                .with_runtime(|it| it.options(options))
+                .task("failing", failing)
+                .start()
+                .await
+                .unwrap();
+            started.send_replace(true);
+            app.run().await
+        }
+        _ => {
+            app.setting("http.deadline", "1m")
+                .routes(Router::new().route("/", get("hello")))
+                .run()
+                .await
+        }
+    };
+    eprintln!("{ended:?}");
+    std::process::exit(ended.is_err().into());
+}
+
+struct Process {
+    child: Child,
+    log: Lines<BufReader<ChildStderr>>,
+}
+
+impl Process {
+    fn start(folder: &Path, program: &str, variables: &[(&str, &str)]) -> Self {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args(["--exact", "--nocapture", std::thread::current().name().unwrap()]);
+        command.env_clear().env(PROGRAM, program).envs(variables.iter().copied());
+        command
+            .env("UMBEL_STATE_DIR", folder.join("state"))
+            .env("UMBEL_RUN_DIR", folder.join("run"));
+        command.current_dir(folder).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = command.kill_on_drop(true).spawn().unwrap();
+        Self { log: BufReader::new(child.stderr.take().unwrap()).lines(), child }
+    }
+
+    /// Returns the rest of the next line with this text.
+    async fn prints(&mut self, text: &str) -> String {
+        let reading = async {
+            loop {
+                let line = self.log.next_line().await.unwrap().expect(text);
+                println!("{line}");
+                if let Some((_, rest)) = line.split_once(text) {
+                    return rest.to_owned();
+                }
+            }
+        };
+        timeout(LONG, reading).await.expect(text)
+    }
+
+    async fn status_after(self, signal: Signal) -> Option<i32> {
+        kill_process(Pid::from_raw(self.child.id().unwrap().cast_signed()).unwrap(), signal)
+            .unwrap();
+        self.status().await
+    }
+
+    async fn status(mut self) -> Option<i32> {
+        let ending = async {
+            while let Some(line) = self.log.next_line().await.unwrap() {
+                println!("{line}");
+            }
+            self.child.wait().await.unwrap().code()
+        };
+        timeout(LONG, ending).await.unwrap()
+    }
+}
+
+#[tokio::test]
+async fn a_main_with_its_own_loop_restarts_after_a_kill_and_exits_at_a_signal() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    for (signal, status) in [(Signal::KILL, None), (Signal::TERM, Some(0))] {
+        let mut process = Process::start(folder.path(), "loop", &[]);
+        assert_eq!(process.prints("shop is ready").await, "");
+        assert_eq!(process.status_after(signal).await, status);
+    }
+}
+
+#[tokio::test]
+async fn a_start_that_waits_names_the_module_and_ends_at_sigterm() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    let mut process = Process::start(folder.path(), "stuck", &[]);
+    process.prints("the start waits for module 'stuck'").await;
+    assert_eq!(process.status_after(Signal::TERM).await, Some(0));
+}
+
+#[tokio::test]
+async fn a_failed_runtime_ends_the_process_with_a_failure() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    let mut process = Process::start(folder.path(), "failing", &[]);
+    process.prints("Err(the modules have failed too often").await;
+    assert_eq!(process.status().await, Some(1));
+}
+
+#[tokio::test]
+async fn a_wrong_variable_is_named() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    for variable in [
+        ("PORT", "http"),
+        ("DATABASE_URL", ""),
+        ("DATABASE_URL", "x:y"),
+        ("UMBEL_RUNTIME_APP__MODE", "x"),
+    ] {
+        let mut process = Process::start(folder.path(), "routes", &[variable]);
+        process.prints(variable.0).await;
+        assert_eq!(process.status().await, Some(1));
+    }
+}
+
+#[tokio::test]
+async fn variables_complete_the_file_and_traces_are_exported_before_the_exit() {
+    be_the_child().await;
+    let (folder, collector) = (tempdir().unwrap(), Receiver::start().await);
+    let file = "app = { mode = 'development', probes = '127.0.0.1:0' }\nhttp.deadline = 'overridden'\ndatabase.url = 'sqlite:file.db'";
+    std::fs::write(folder.path().join("shop.toml"), file).unwrap();
+    let variables = [
+        ("PORT", "0"),
+        ("DATABASE_URL", "sqlite:variable.db"),
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.url()),
+        ("OTEL_BSP_SCHEDULE_DELAY", "600000"),
+    ];
+    let mut process = Process::start(folder.path(), "routes", &variables);
+    let probes = process.prints("the probes are at ").await;
+    let port = process.prints("shop is ready at http://127.0.0.1:").await;
+    let client =
+        reqwest::Client::builder().no_proxy().tls_certs_only([]).timeout(LONG).build().unwrap();
+    let get = async |url: String| client.get(url).send().await.unwrap().text().await.unwrap();
+    assert_eq!(get(format!("http://127.0.0.1:{port}")).await, "hello");
+    assert!(get(format!("{probes}/metrics")).await.contains("umbel_http"));
+    assert_eq!(process.status_after(Signal::TERM).await, Some(0));
+    assert!(collector.spans().iter().any(|span| span.name.starts_with("GET")));
+    assert!(folder.path().join("variable.db").exists());
+}
