@@ -151,20 +151,12 @@ pub mod pages {
     pub mod topics {}
     #[doc = include_str!("../docs/operations/agents.md")]
     pub mod operating_agents {}
-    #[doc = include_str!("../docs/operations/certificates.md")]
-    pub mod certificates {}
     #[doc = include_str!("../docs/operations/deploy.md")]
     pub mod deploy {}
-    #[doc = include_str!("../docs/operations/kubernetes.md")]
-    pub mod kubernetes {}
     #[doc = include_str!("../docs/operations/monitoring.md")]
     pub mod monitoring {}
     #[doc = include_str!("../docs/operations/placement.md")]
     pub mod placement {}
-    #[doc = include_str!("../docs/operations/voters.md")]
-    pub mod voters {}
-    #[doc = include_str!("../docs/operations/without-disks.md")]
-    pub mod without_disks {}
     #[doc = include_str!("../docs/reference/methods.md")]
     pub mod methods {}
 }
