@@ -47,6 +47,7 @@ mod store;
 mod stored_events;
 mod sweep;
 mod threads;
+mod unloads;
 mod versions;
 mod voters;
 mod world;

@@ -5,6 +5,7 @@ mod actors;
 mod arguments;
 mod cluster;
 mod deadlines;
+mod declarations;
 mod endings;
 mod entities;
 mod fencing;

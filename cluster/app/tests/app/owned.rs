@@ -1,0 +1,118 @@
+//! Entities and singletons follow the reloads and the unload of their module.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use umbel::app::Register;
+use umbel::methods::Error;
+use umbel::modules::{ConfigFormat, Dependents, Failure, Module, Registration, RuntimeConfig};
+use umbel::ownership::{EntityContext, EntityOptions};
+use umbel::{App, AskError};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[derive(Deserialize)]
+struct Settings {
+    fee: u32,
+    workers: u16,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Cart(u32);
+
+#[umbel::actor(entity(key = u8, resources = u32))]
+impl Cart {
+    pub fn add(&mut self, context: &mut EntityContext<'_, Self>) -> (u32, u32) {
+        self.0 += 1;
+        (self.0, *context.resources())
+    }
+}
+
+struct Clerk(u32);
+
+#[umbel::actor(remote)]
+impl Clerk {
+    pub fn fee(&self) -> u32 {
+        self.0
+    }
+}
+
+struct Till;
+
+impl Module for Till {
+    fn name(&self) -> &str {
+        "till"
+    }
+
+    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        let Settings { fee, workers } = module.config()?;
+        let options = EntityOptions::<Cart>::with_resources(fee).shards(4).workers(workers);
+        module.entities_with("carts", options.move_states()).singleton("clerk", move || Clerk(fee));
+        Ok(())
+    }
+}
+
+fn config(fee: u32, workers: u16) -> RuntimeConfig {
+    let text =
+        format!("cluster.lease = '60s'\nmodules.till = {{ fee = {fee}, workers = {workers} }}");
+    RuntimeConfig::parse(&text, ConfigFormat::Toml, []).unwrap()
+}
+
+async fn start(folder: &Path, fee: u32) -> App {
+    let builder = App::builder("shop").module(|| Till).config(config(fee, 1));
+    builder.isolated(folder).start().await.unwrap()
+}
+
+/// Returns the items of a cart, its fee, and the fee of the clerk.
+async fn call(app: &App) -> Result<[u32; 3], Error> {
+    let cart = CartRef::entity(&app.entities::<Cart>("carts").await?, 0);
+    let (items, fee) = cart.add().within(PATIENCE).await?;
+    Ok([items, fee, ClerkRef::of(app.singleton("clerk").await?).fee().within(PATIENCE).await?])
+}
+
+#[tokio::test]
+async fn reloads_change_the_resources_and_fail_no_call_and_keep_the_states_of_entities() {
+    let folder = tempfile::tempdir().unwrap();
+    let app = start(folder.path(), 0).await;
+    for fee in 1..=20 {
+        app.runtime().reconfigure(config(fee, 1)).unwrap();
+        let caller = app.clone();
+        let called = tokio::spawn(async move { call(&caller).await });
+        app.runtime().reload("till").await.unwrap();
+        called.await.unwrap().unwrap();
+        assert_eq!(call(&app).await.unwrap(), [2 * fee, fee, fee]);
+    }
+    app.runtime().reconfigure(config(99, 2)).unwrap();
+    let refusal = app.runtime().reload("till").await.unwrap_err().to_string();
+    assert!(refusal.contains("`workers`"), "{refusal}");
+    assert_eq!(call(&app).await.unwrap(), [41, 20, 20]);
+
+    let mut trees = String::new();
+    for tree in app.system().trees(100).0 {
+        trees += &format!("{:?}", tree.snapshot().await);
+    }
+    for name in ["entities/carts", "singleton/clerk", "carts@", "clerk@"] {
+        assert!(trees.contains(name), "{name}: {trees}");
+    }
+    app.shutdown(PATIENCE).await;
+}
+
+#[tokio::test]
+async fn a_process_without_the_module_reaches_its_actors_across_unloads_and_loads() {
+    let folder = tempfile::tempdir().unwrap();
+    let front = App::builder("shop").isolated(folder.path()).start().await.unwrap();
+    assert!(matches!(call(&front).await, Err(Error::Ask(AskError::NoOwner))));
+    let first = start(folder.path(), 1).await;
+    assert_eq!(call(&front).await.unwrap(), [1, 1, 1]);
+
+    let second = start(folder.path(), 2).await;
+    first.runtime().unload("till", Dependents::Refuse).await.unwrap();
+    assert_eq!(call(&front).await.unwrap(), [2, 2, 2]);
+
+    first.runtime().load_known("till").await.unwrap();
+    let report = second.shutdown(PATIENCE).await;
+    assert!(report.is_clean(), "{report}");
+    assert_eq!(call(&front).await.unwrap(), [3, 1, 1]);
+    tokio::join!(first.shutdown(PATIENCE), front.shutdown(PATIENCE));
+}
