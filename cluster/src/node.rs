@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
+use umbel_actors::__private::stages::Stage;
 use umbel_actors::{
     Address, AskError, RactorActor, ShutdownReport, SpawnError, SpawnOptions, System,
 };
@@ -326,12 +327,22 @@ impl Node {
     /// and the node leaves in the background. The actor can thus finish its work and answer. Use
     /// [`System::stopped`] in `main` to wait for the end.
     pub async fn leave(&self, deadline: Duration) -> ShutdownReport {
-        if self.system().calling_actor().is_none() && !self.system().is_called_by_staged() {
+        let system = self.system();
+        let can_wait = system.calling_actor().is_none() && !system.is_called_by_staged();
+        if can_wait && system.staged(Stage::Hooks).is_empty() {
             return self.leave_and_wait(deadline).await;
         }
+        // The end of a module may cancel the caller, and the leave must go on then.
         let node = self.clone();
-        tokio::spawn(async move { node.leave_and_wait(deadline).await });
-        ShutdownReport::default()
+        let leave = tokio::spawn(async move { node.leave_and_wait(deadline).await });
+        let mut report = ShutdownReport::default();
+        if can_wait {
+            match leave.await {
+                Ok(left) => report = left,
+                Err(why) => report.failed.push(format!("the leave ({why})")),
+            }
+        }
+        report
     }
 
     /// Waits for the running asks, for a part of the time that is `left`. Describes those that remain.

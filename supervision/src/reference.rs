@@ -108,6 +108,13 @@ impl SupervisorRef {
         report
     }
 
+    /// Removes and returns the paths of the actors that were killed because they did not stop in time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_overdue(&self) -> Vec<Arc<str>> {
+        self.overdue.take_below(&self.path)
+    }
+
     /// Returns when the supervisor has ended, for whatever reason.
     pub async fn ended(&self) {
         let _ = self.actor.wait(None).await;

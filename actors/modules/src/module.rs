@@ -36,7 +36,8 @@ pub trait Module: Send + Sync + 'static {
     /// Returns whether the program can work without this module. Default: `false`.
     ///
     /// An optional module that fails, also at the start of the runtime, is started again without a limit. It never
-    /// ends the runtime, and `/readyz` ignores it. The modules that require it are down while it is.
+    /// ends the runtime, and `/readyz` ignores it. The modules that require it are down while it is. If one
+    /// of those is not optional, the runtime cannot start without both.
     fn is_optional(&self) -> bool {
         false
     }

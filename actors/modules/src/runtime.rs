@@ -341,18 +341,30 @@ impl Runtime {
             ended = self.ended() => return Ok(ended),
         };
         tracing::info!(target: "umbel::module", runtime = self.name(), %signal, ?within, "shutting down");
-        let in_order =
-            async { self.shutdown(self.system().announce_end(signal, within).await).await };
+        let in_order = async {
+            self.shutdown(self.system().announce_end(signal, within).await).await;
+            self.ended().await
+        };
         tokio::select! {
             biased;
             _ = in_order => {}
             _ = self.system().ending_signal() => drop(self.shutdown(Duration::ZERO).await),
         }
-        Ok(self.ended().await)
+        Ok(self.until_modules_ended().await)
     }
 
     /// Waits until the runtime has stopped, and returns how.
+    ///
+    /// If it stops with its system or node, this method waits for their end too, so that `main` can return.
     pub async fn ended(&self) -> Ended {
+        let (how, system) = (self.until_modules_ended().await, self.system());
+        if system.is_ending() && system.calling_actor().is_none() {
+            system.final_report().await;
+        }
+        how
+    }
+
+    async fn until_modules_ended(&self) -> Ended {
         let mut ended = self.shared.ended.subscribe();
         // The sender is in `self`, so the channel is open.
         let how = ended.wait_for(Option::is_some).await.ok().and_then(|how| *how);

@@ -1,5 +1,6 @@
 //! The stages before and after the stop of a system's actors, and the report of all of them.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -11,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::{ShutdownReport, System};
+use crate::lifecycle::Grace;
 use crate::signal::{Signal, Signals};
 use crate::stages::{Deadline, Stage, Staged};
 
@@ -28,6 +30,9 @@ pub(super) struct Stages {
     survives_hangup: AtomicBool,
     /// The number of [`Ending`]s.
     endings: watch::Sender<usize>,
+    /// Shared by the [`Ending`]s that have not reached their last stages.
+    unfinished: Mutex<Weak<()>>,
+    grace: Mutex<Option<Grace>>,
     losses: Mutex<Vec<String>>,
     report: Mutex<ShutdownReport>,
 }
@@ -37,6 +42,9 @@ pub(super) struct Stages {
 pub struct Ending {
     system: System,
     deadline: Deadline,
+    begun: Instant,
+    within: Duration,
+    unfinished: Option<Arc<()>>,
 }
 
 impl Ending {
@@ -54,26 +62,39 @@ impl Ending {
         self.run(Stage::Requests).await;
         // If nothing stops that jobs might need, they finish while their shards move.
         if !stages.of(&[Stage::Work, Stage::Hooks]).is_empty() {
-            for stage in [Stage::StoredWork, Stage::Work, Stage::Hooks] {
+            self.run(Stage::StoredWork).await;
+            for stage in [Stage::Work, Stage::Hooks] {
+                *stages.grace.lock() = Some(Grace::of_shutdown(
+                    self.left().saturating_sub(self.deadline.end - self.deadline.hooks),
+                ));
                 self.run(stage).await;
             }
         }
         stages.has_finished_work.store(true, Ordering::Release);
-        self.deadline.left()
+        self.left()
+    }
+
+    /// Returns the time that is left. Unlike [`Deadline::left`], it keeps an unlimited time unlimited.
+    fn left(&self) -> Duration {
+        self.within.saturating_sub(self.begun.elapsed())
     }
 
     /// Runs the last stages, and adds the losses of all stages to the report.
-    pub async fn finish(self, report: &mut ShutdownReport) {
+    pub async fn finish(mut self, report: &mut ShutdownReport) {
         let stages = &self.system.inner.stages;
-        if *stages.endings.borrow() == 1 {
+        if self.unfinished.take().and_then(Arc::into_inner).is_some() {
             self.run(Stage::Flush).await;
             self.run(Stage::Close).await;
         }
         add_new(&mut report.failed, stages.losses.lock().clone());
-        let mut last = stages.report.lock();
-        if !report.is_clean() || *last == ShutdownReport::default() {
-            last.clone_from(report);
-        }
+        // Each of several ends may know of losses that the others have not seen.
+        let mut all = stages.report.lock();
+        all.stopped = all.stopped.max(report.stopped);
+        all.unasked = all.unasked.max(report.unasked);
+        all.lost_messages = all.lost_messages.max(report.lost_messages);
+        add_new(&mut all.killed, report.killed.clone());
+        add_new(&mut all.failed, report.failed.clone());
+        add_new(&mut all.cancelled, report.cancelled.clone());
     }
 
     async fn run(&self, stage: Stage) {
@@ -89,6 +110,11 @@ impl Drop for Ending {
 }
 
 impl Stages {
+    /// Returns a grace period during `Work` and `Hooks`, in which the actors of modules stop before all others.
+    pub(super) fn grace(&self) -> Option<Grace> {
+        self.grace.lock().filter(|_| !self.has_finished_work.load(Ordering::Acquire))
+    }
+
     /// Returns the parts that have one of these stages.
     fn of(&self, stages: &[Stage]) -> Vec<Arc<dyn Staged>> {
         let mut parts: Vec<_> = self.parts.lock().iter().filter_map(Weak::upgrade).collect();
@@ -140,7 +166,16 @@ impl System {
     pub fn begin_end(&self, within: Duration) -> Ending {
         self.inner.stages.has_begun.store(true, Ordering::Release);
         self.inner.stages.endings.send_modify(|count| *count += 1);
-        Ending { system: self.clone(), deadline: Deadline::after(within) }
+        let mut others = self.inner.stages.unfinished.lock();
+        let unfinished = others.upgrade().unwrap_or_default();
+        *others = Arc::downgrade(&unfinished);
+        Ending {
+            system: self.clone(),
+            deadline: Deadline::after(within),
+            begun: Instant::now(),
+            within,
+            unfinished: Some(unfinished),
+        }
     }
 
     /// Runs one stage of all parts, and returns their losses.
@@ -185,9 +220,6 @@ impl System {
 }
 
 fn add_new(lines: &mut Vec<String>, more: Vec<String>) {
-    for line in more {
-        if !lines.contains(&line) {
-            lines.push(line);
-        }
-    }
+    let mut known: BTreeSet<_> = lines.iter().cloned().collect();
+    lines.extend(more.into_iter().filter(|line| known.insert(line.clone())));
 }

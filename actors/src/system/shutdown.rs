@@ -68,7 +68,8 @@ impl System {
     /// everything that was lost.
     ///
     /// A runtime of modules first finishes its requests, jobs and events, within 70 % of `deadline`, and runs
-    /// its hooks. The steps below share the rest. In a module's own handler, this method returns an empty report at once.
+    /// its hooks. The steps below share the rest. In a module's own handler or task, this method returns
+    /// an empty report at once.
     ///
     /// Each actor handles the messages in its mailbox, so an older actor gets what a younger one
     /// sends in its last hook. Actors of one type that were started in a row stop one by one while
@@ -278,7 +279,11 @@ impl System {
 
     /// Returns the grace period of the shutdown, if one has started.
     pub(crate) fn grace(&self) -> Option<Grace> {
-        self.inner.grace.get().copied()
+        self.inner
+            .grace
+            .get()
+            .copied()
+            .or_else(|| self.is_ending().then(|| self.inner.stages.grace())?)
     }
 
     /// Returns the part of a deadline that the turns of durable actors can use.
@@ -304,7 +309,7 @@ impl System {
 
     /// Adds a loss to the report, if a shutdown has started.
     pub(crate) fn record_loss(&self, record: impl FnOnce(&mut Losses)) {
-        if self.is_stopping() {
+        if self.grace().is_some() {
             record(&mut self.inner.losses.lock());
         }
     }

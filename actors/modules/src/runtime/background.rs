@@ -18,6 +18,11 @@ use crate::registration::Work;
 /// The time for which the restart of a module waits for the stored work of a part.
 const PAUSE_WITHIN: Duration = Duration::from_secs(1);
 
+tokio::task_local! {
+    /// The `running` of the current background task. It is task-local because a shutdown has no parameter for it.
+    static RUNNING: watch::Sender<()>;
+}
+
 #[derive(Message)]
 pub(super) struct Failed(Failure);
 
@@ -38,6 +43,10 @@ impl Task {
         let name = context.actor_name(&format!("task/{}", self.name));
         let child = context.system().child(name, move || (self.clone(), ()));
         child.backoff(context.options().module_backoff).with_handle(())
+    }
+
+    pub(super) fn is_caller(&self) -> bool {
+        RUNNING.try_with(|running| running.same_channel(&self.running)) == Ok(true)
     }
 
     async fn run(self) -> Result<(), Failure> {
@@ -66,7 +75,7 @@ impl Actor for Task {
         myself: ActorRef<Failed>,
         (): (),
     ) -> Result<JoinSet<()>, ActorProcessingErr> {
-        Ok(fail_with(&myself, self.clone().run()))
+        Ok(fail_with(&myself, RUNNING.scope(self.running.clone(), self.clone().run())))
     }
 
     async fn handle(

@@ -45,7 +45,7 @@ pub(super) struct Instance {
     #[cfg(feature = "http")]
     pub(super) routers: Vec<axum::Router>,
     parts: Vec<Arc<dyn Part>>,
-    tasks: Vec<Task>,
+    pub(super) tasks: Vec<Task>,
     declaration: Supervisor,
     status: Arc<InstanceStatus>,
     /// Which events its handlers take.

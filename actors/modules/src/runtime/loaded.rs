@@ -15,6 +15,7 @@ use umbel_actors::{
 use umbel_services::ServiceView;
 
 use super::availability::{Availability, Available};
+use super::background::Task;
 #[cfg(feature = "http")]
 use super::http::{Mount, is_handling};
 use super::instance::Instance;
@@ -57,7 +58,7 @@ impl Loaded {
     }
 
     /// Returns whether the caller is a part of this module: a hook of one of its actors, a method of
-    /// one of its services, or a handler of its events or HTTP requests.
+    /// one of its services, one of its tasks, or a handler of its events or HTTP requests.
     pub(super) fn is_caller(&self, system: &System) -> bool {
         let instance = self.current();
         #[cfg(feature = "http")]
@@ -68,6 +69,7 @@ impl Loaded {
         let mut above = successors(system.calling_actor(), ActorCell::try_get_supervisor);
         above.any(|actor| Some(actor) == supervisor)
             || instance.views.iter().any(ServiceView::is_caller)
+            || instance.tasks.iter().any(Task::is_caller)
     }
 
     /// Returns how often the module was started, with any of its instances.

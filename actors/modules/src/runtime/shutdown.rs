@@ -43,7 +43,8 @@ impl Staged for Shared {
     }
 
     fn is_caller(&self) -> bool {
-        self.table.all().iter().any(|loaded| loaded.is_caller(&self.resources.system))
+        let system = &self.resources.system;
+        self.table.all().iter().any(|loaded| loaded.is_caller(system))
     }
 }
 
@@ -60,6 +61,10 @@ impl Shared {
     fn begin_shutdown(&self, deadline: Deadline) {
         self.resources.losses.begin();
         self.stopping.send_modify(|stopping| {
+            if stopping.is_none() {
+                // Earlier kills are no losses of this shutdown.
+                drop(self.supervisor.take_overdue());
+            }
             *stopping = Some(stopping.map_or(deadline, |before| before.min(deadline)));
         });
     }
@@ -160,6 +165,9 @@ impl Shared {
             if timeout_at(hooks, self.stop_module(instance.name(), until)).await.is_err() {
                 instance.context.record_loss("it did not stop in time");
             }
+        }
+        for actor in self.supervisor.take_overdue() {
+            losses.add(format!("{actor} (it was killed, because it did not stop in time)"));
         }
         if !self
             .supervisor

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -14,6 +13,7 @@ use umbel_services::ServiceManager;
 use super::Runtime;
 #[cfg(feature = "http")]
 use super::http::Http;
+use super::operation::RETRY_MIN;
 use super::parts::Parts;
 use super::shared::Shared;
 use super::table::ModuleTable;
@@ -25,9 +25,6 @@ use crate::losses::Losses;
 use crate::module::SharedModule;
 use crate::resources::Resources;
 use crate::settings::Settings;
-
-/// The least time between two attempts to load an optional module.
-const RETRY_MIN: Duration = Duration::from_millis(100);
 
 impl Runtime {
     /// Starts the supervisor, the servers and the database, and then loads the modules in this order.

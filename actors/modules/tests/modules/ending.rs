@@ -4,7 +4,8 @@ use std::future::pending;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
+use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message};
 use umbel_modules::{Ended, Event, Failure, Module, ModuleContext, Registration, Runtime};
 use umbel_testkit::modules::{Log, Placed, until};
 
@@ -120,4 +121,86 @@ async fn a_handler_can_shut_its_own_system_down() {
     runtime.events().publish(Placed { order: 1 }).await.unwrap();
     let report = runtime.system().final_report().await;
     assert!(report.is_clean(), "{report}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_can_shut_its_own_system_down() {
+    let runtime = shop(&Log::default(), |module, _| {
+        module.task("import", |context| async move {
+            context.system().shutdown(WITHIN).await;
+            Ok(())
+        });
+    })
+    .await;
+    let report = runtime.system().final_report().await;
+    assert!(report.is_clean(), "{report}");
+}
+
+struct Sleeper;
+
+#[derive(Debug, Message)]
+struct Seconds(u64);
+
+/// Starts with these messages in its mailbox.
+impl Actor for Sleeper {
+    type Msg = Seconds;
+    type State = ();
+    type Arguments = Vec<u64>;
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Seconds>,
+        mail: Vec<u64>,
+    ) -> Result<(), ActorProcessingErr> {
+        for seconds in mail {
+            umbel_actors::Myself::address(&myself).tell(Seconds(seconds)).await.unwrap();
+        }
+        Ok(())
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<Seconds>,
+        Seconds(seconds): Seconds,
+        (): &mut (),
+    ) -> Result<(), ActorProcessingErr> {
+        sleep(Duration::from_secs(seconds)).await;
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stuck_actor_of_a_module_is_in_the_report_with_its_messages() {
+    for within in [WITHIN, Duration::MAX] {
+        let runtime = shop(&Log::default(), |module, _| {
+            _ = module.actor("stuck", || (Sleeper, vec![999; 3]))
+        })
+        .await;
+        let report = runtime.system().shutdown(within).await;
+        assert!(report.lost_messages == 2 && report.to_string().contains("stuck"), "{report}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_deadline_gives_the_actors_of_a_module_time_for_their_mailboxes() {
+    let runtime =
+        shop(&Log::default(), |module, _| _ = module.actor("slow", || (Sleeper, vec![1; 20])))
+            .await;
+    let report = runtime.system().shutdown(WITHIN * 5).await;
+    assert!(report.is_clean(), "{report}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn ended_waits_for_the_rest_of_the_system_and_the_final_report_has_the_losses_of_all_ends() {
+    let runtime = shop(&Log::default(), |_, _| ()).await;
+    let system = runtime.system();
+    let other = system.begin_end(WITHIN);
+    let mut report = system.shutdown(WITHIN).await;
+    assert!(timeout(WITHIN, runtime.ended()).await.is_err());
+    for (ending, loss) in [(system.begin_end(WITHIN), "one"), (other, "two")] {
+        report.failed = vec![loss.to_owned()];
+        ending.finish(&mut report).await;
+    }
+    assert_eq!(runtime.ended().await, Ended::ShutDown);
+    assert_eq!(system.final_report().await.failed, ["one", "two"]);
 }

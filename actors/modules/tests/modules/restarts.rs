@@ -1,12 +1,12 @@
 //! The modules that a failure affects.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::sleep;
-use umbel_actors::supervision::Intensity;
+use umbel_actors::supervision::{Backoff, Intensity};
 use umbel_modules::{
     Failure, Module, ModuleContext, ModuleState, Registration, Runtime, RuntimeOptions,
 };
@@ -22,6 +22,7 @@ struct Failing {
     log: Log,
     fail: Arc<Notify>,
     cannot_start: Arc<AtomicBool>,
+    failed_starts: Arc<AtomicUsize>,
 }
 
 impl Module for Failing {
@@ -51,6 +52,7 @@ impl Module for Failing {
 
     async fn on_startup(&self, _: &ModuleContext) -> Result<(), Failure> {
         if self.cannot_start.load(SeqCst) {
+            self.failed_starts.fetch_add(1, SeqCst);
             return Err(Failure::new("the server is away"));
         }
         self.log.add(format!("+{}", self.name));
@@ -108,4 +110,20 @@ async fn an_optional_module_may_stay_down_at_the_start_and_later() {
         reports.cannot_start.store(true, SeqCst);
         reports.fail.notify_one();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_optional_module_pauses_between_its_restarts_even_without_a_backoff() {
+    let reports = Failing { is_optional: true, ..module("reports", &[], &Log::default()) };
+    let options = RuntimeOptions { module_backoff: Backoff::none(), ..RuntimeOptions::default() };
+    let made = reports.clone();
+    let builder = Runtime::builder("shop").options(options).module(move || made.clone());
+    let _runtime = builder.start().await.unwrap();
+    reports.cannot_start.store(true, SeqCst);
+    reports.fail.notify_one();
+    // The paused clock stands still during this loop.
+    for _ in 0..1_000 {
+        tokio::task::yield_now().await;
+    }
+    assert!(reports.failed_starts.load(SeqCst) < 3);
 }

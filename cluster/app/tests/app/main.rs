@@ -1,6 +1,7 @@
 //! Tests of whole applications.
 
 mod agents;
+mod cancelled_end;
 mod code;
 mod deployments;
 mod durable_traces;
@@ -8,5 +9,6 @@ mod http_calls;
 mod http_ends;
 mod http_paths;
 mod kinds;
+mod owned;
 mod processes;
 mod stored;
