@@ -2,6 +2,8 @@
 //!
 //! One program: building one for each file takes several times as long.
 
+#[cfg(feature = "app")]
+mod app_agents;
 #[cfg(feature = "command")]
 mod approvals;
 #[cfg(feature = "app")]
