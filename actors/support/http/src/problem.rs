@@ -38,6 +38,8 @@ const TEXT_BYTES_MAX: u64 = 4096;
 ///
 /// The client sees only the text of a refusal: a string, an error type of your own, or a service's
 /// `Failure` with a code. A method's `anyhow::Error`, boxed error or I/O error gives status 500.
+/// So does a `Failure` without a code, which may be the error of an inner call. If that call has timed
+/// out or was lost, the status is 504.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Problem {
     status: StatusCode,

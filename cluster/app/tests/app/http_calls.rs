@@ -16,9 +16,17 @@ async fn each_error_of_a_call_has_its_status_and_hides_inner_text() {
     let secret = || "secret".to_owned();
     let io = || std::io::Error::other("secret");
     let unreachable = || CallError::Unreachable { node: secret() };
+    let passed_on = |inner: CallError| Problem::from(CallError::Failed(inner.into()));
     type Boxed = Box<dyn std::error::Error + Send + Sync>;
     let problems: Vec<(u16, Problem)> = vec![
-        (409, Error::Failed(Failure::new("secret")).into()),
+        (409, Error::Failed(Failure::new("secret").with_details(&1)).into()),
+        (504, passed_on(CallError::Lost { why: secret() })),
+        (504, passed_on(CallError::TimedOut { within: Duration::ZERO })),
+        (504, passed_on(CallError::Failed(AskError::LinkLost(secret()).into()))),
+        (504, passed_on(CallError::Failed(DurableError::Unknown(secret()).into()))),
+        (500, passed_on(CallError::Panicked { why: secret() })),
+        (500, passed_on(CallError::Failed(io().into()))),
+        (500, passed_on(unreachable())),
         (422, CallError::BadRequest { method: secret(), why: secret() }.into()),
         (422, DurableError::Invalid(secret()).into()),
         (503, <Error>::Unsupported(secret()).into()),

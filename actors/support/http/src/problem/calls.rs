@@ -38,6 +38,11 @@ const INTERNAL_TYPES: &[&str] = &[
     "umbel_services::",
 ];
 
+/// The ends of the texts of calls that have timed out or were lost.
+#[cfg(feature = "services")]
+const UNKNOWN_ENDINGS: &[&str] =
+    &[" was executed is unknown", " was handled is unknown", " has taken effect is unknown"];
+
 fn refused(why: impl Display) -> Problem {
     tracing::info!(%why, "a request's call was refused");
     Problem::new(StatusCode::CONFLICT).detail("the request was refused")
@@ -147,8 +152,10 @@ impl From<Failure> for Problem {
             Some(code) if why.details::<serde::de::IgnoredAny>().is_none() => {
                 refused(&why).detail(&why.message).with("code", code.as_str().into())
             }
-            // Without a code, the text may be that of an inner call which `?` has passed on.
-            _ => refused(why),
+            Some(_) => refused(why),
+            // `?` keeps only the text of an inner call's error, so this need not be a refusal.
+            None if UNKNOWN_ENDINGS.iter().any(|it| why.message.ends_with(it)) => unknown(why),
+            None => Self::internal(format!("{why} (if this is a refusal, add `Failure::code`)")),
         }
     }
 }
