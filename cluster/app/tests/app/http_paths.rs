@@ -144,3 +144,27 @@ async fn only_the_routes_of_an_unloaded_module_answer_503() {
         site.expect(&[(a, "next"), (b, "b")]).await;
     }
 }
+
+#[tokio::test]
+async fn the_fallback_of_a_nested_router_gets_the_paths_below_it() {
+    let nested = |path, text: &'static str| {
+        Router::new().nest(path, Router::new().fallback(async move || text))
+    };
+    let site = Site::start([
+        web("docs", "/api", nested("/docs", "docs").merge(text("/docs", "contents"))),
+        web("files", "/", nested("/api/files", "files")),
+        web("old", "/api/docs/old", Router::new().fallback(async || "old")),
+        web("rest", "/api", Router::new().fallback(async || "rest")),
+    ])
+    .await;
+    site.expect(&[
+        ("/api/docs", "contents"),
+        ("/api/docs/a/b", "docs"),
+        ("/api/docs/old/a", "old"),
+        ("/api/files", "files"),
+        ("/api/files/a", "files"),
+        ("/api/other", "rest"),
+        ("/other", "404"),
+    ])
+    .await;
+}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::{Method, Uri};
 
-use super::index::{Index, has_fallback};
+use super::index::{Index, handlers, has_fallback};
 use super::table::{PREFIX_BYTES_MAX, ROUTES_MAX, overlap};
 use super::{Found, Generation, MountError, RESERVED, Retired, Routes, check_prefix};
 
@@ -27,7 +27,7 @@ impl Group {
 
     /// Returns whether a router has a route or a fallback.
     pub fn is_needed(router: &Router) -> bool {
-        router.has_routes() || has_fallback(router)
+        router.has_routes() || has_fallback(router) || handlers(router) > handlers(&Router::new())
     }
 
     /// Replaces all routers in one step. Each new one comes with its prefix.
@@ -94,6 +94,7 @@ struct Entry {
     prefix: Arc<str>,
     index: Index,
     has_fallback: bool,
+    inner_fallbacks: Index,
     /// `None` if the group is suspended.
     generation: Option<Arc<Generation>>,
 }
@@ -121,19 +122,17 @@ impl Groups {
         if let Some(entry) = at_prefix.or_else(|| routed(uri.clone())) {
             return Some(entry.found());
         }
-        let nearest = self.above(path).max_by_key(|entry| {
-            (entry.prefix.len(), entry.has_fallback, entry.generation.is_some(), &entry.group)
-        })?;
+        let ((_, has_fallback), nearest) = self
+            .above(path)
+            .map(|entry| (entry.reach(path), entry))
+            .max_by_key(|&(reach, entry)| (reach, entry.generation.is_some(), &entry.group))?;
         let is_suspended_root = nearest.generation.is_none() && *nearest.prefix == *ROOT;
-        (nearest.has_fallback || !(is_incomplete || is_suspended_root)).then(|| nearest.found())
+        (has_fallback || !(is_incomplete || is_suspended_root)).then(|| nearest.found())
     }
 
     /// Returns the entries whose prefix is `path` or above it.
     fn above<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a Entry> {
-        let ends = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
-        let ends = ends.filter(|end| *end > ROOT.len()).take_while(|end| *end <= PREFIX_BYTES_MAX);
-        let prefixes = ends.map(|end| &path[..end]).chain([ROOT]);
-        prefixes.filter_map(|prefix| self.entries.get(prefix)).flatten()
+        prefixes(path).chain([ROOT]).filter_map(|prefix| self.entries.get(prefix)).flatten()
     }
 
     fn all(&self) -> impl Iterator<Item = &Entry> {
@@ -178,6 +177,13 @@ impl Groups {
     }
 }
 
+/// Returns the prefixes of a path, except the root, from the shortest to the path itself.
+fn prefixes(path: &str) -> impl Iterator<Item = &str> {
+    let ends = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
+    let ends = ends.filter(|end| *end > ROOT.len()).take_while(|end| *end <= PREFIX_BYTES_MAX);
+    ends.map(|end| &path[..end])
+}
+
 impl Entry {
     fn new(
         number: u64,
@@ -198,7 +204,19 @@ impl Entry {
         let prefix = prefix.into();
         let generation = Some(Generation::new(&prefix, router.clone()));
         let has_fallback = has_fallback(router);
-        Ok(Self { number, group: group.clone(), prefix, index, has_fallback, generation })
+        let inner_fallbacks = Index::with_inner_fallbacks(&prefix, router);
+        let group = group.clone();
+        Ok(Self { number, group, prefix, index, has_fallback, inner_fallbacks, generation })
+    }
+
+    /// Returns the length of the prefix under which this entry gets a path without a route, and
+    /// whether it has a fallback there.
+    fn reach(&self, path: &str) -> (usize, bool) {
+        let is_covered = |path: &&str| self.inner_fallbacks.has_fallback_below(path);
+        match is_covered(&path).then(|| prefixes(path).find(is_covered)).flatten() {
+            Some(inner) => (inner.len(), true),
+            None => (self.prefix.len(), self.has_fallback),
+        }
     }
 
     /// Returns an error if both entries claim the same requests.

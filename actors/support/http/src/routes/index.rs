@@ -5,6 +5,8 @@
 
 use std::convert::Infallible;
 use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::extract::{MatchedPath, Request};
 use axum::http::{Method, Uri};
@@ -25,7 +27,7 @@ pub(super) struct Index(Router);
 pub(super) struct Match {
     /// The number of the router.
     pub(super) number: u64,
-    /// The route's pattern.
+    /// The route's pattern. A fallback has none.
     pub(super) pattern: Option<MatchedPath>,
 }
 
@@ -42,6 +44,21 @@ impl Index {
             "/" => Self(routes),
             _ => Self(Self::default().0.nest(prefix, routes)),
         }
+    }
+
+    /// Creates an index that also has the fallbacks of the routers that are nested in `router`.
+    pub(super) fn with_inner_fallbacks(prefix: &str, router: &Router) -> Self {
+        let routes = numbered(0, router).fallback(async || ()).with_state(());
+        match prefix {
+            "/" => Self(routes),
+            _ => Self(Self::default().0.nest_service(prefix, routes)),
+        }
+    }
+
+    /// Returns whether a fallback gets the paths below `path` that have no route.
+    pub(super) fn has_fallback_below(&self, path: &str) -> bool {
+        let Ok(unrouted) = format!("{path}/!/!/!/!/!/!/!/!/!/!/!/!").parse() else { return false };
+        self.find(&Method::GET, unrouted).is_some_and(|found| found.pattern.is_none())
     }
 
     /// Returns the routes of both indexes, or axum's description of their conflict.
@@ -61,10 +78,20 @@ impl Index {
 
 /// Returns whether a router has a fallback of its own for paths that none of its routes has.
 pub(super) fn has_fallback(router: &Router) -> bool {
-    // `nest` leaves out the default fallback, and a fallback has no pattern.
-    let nested = Index(Index::default().0.nest("/n", numbered(0, router)));
-    let found = nested.find(&Method::GET, Uri::from_static("/n/!/!/!/!/!/!/!/!/!/!/!/!"));
-    found.is_some_and(|found| found.pattern.is_none())
+    // `nest` leaves out the default fallback.
+    Index(Index::default().0.nest("/n", numbered(0, router))).has_fallback_below("/n")
+}
+
+/// Returns the number of a router's handlers, including all fallbacks.
+pub(super) fn handlers(router: &Router) -> usize {
+    let count = Arc::new(AtomicUsize::new(0));
+    let counter = count.clone();
+    let counting = layer_fn(move |route: Route| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        route
+    });
+    let _: Router = router.clone().layer(counting).with_state(());
+    count.load(Ordering::Relaxed)
 }
 
 fn numbered(number: u64, router: &Router) -> Router {
