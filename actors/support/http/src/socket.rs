@@ -18,6 +18,9 @@ use self::frames::Frames;
 /// A client's close frame with the code 1001, "going away", and a mask of zeros.
 const GOING_AWAY: [u8; 8] = [0x88, 0x82, 0, 0, 0, 0, 0x03, 0xe9];
 
+/// The same frame from a server.
+const GOING_AWAY_REPLY: [u8; 4] = [0x88, 0x02, 0x03, 0xe9];
+
 /// A client's socket. Dropping it closes the connection.
 pub(crate) struct Socket(Arc<SocketControl>);
 
@@ -39,6 +42,10 @@ struct State {
     /// The position in the input, if this is a WebSocket.
     frames: Option<Frames>,
     input: Input,
+    /// True if nothing was written since the last flush, so that no frame is half sent.
+    is_flushed: bool,
+    /// True if the handler has written nothing since it got [`GOING_AWAY`].
+    is_reply_due: bool,
 }
 
 #[derive(Default, PartialEq)]
@@ -63,6 +70,7 @@ impl Socket {
         write: impl FnOnce(Pin<&mut TcpStream>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let mut state = self.0.state.lock();
+        (state.is_flushed, state.is_reply_due) = (false, false);
         let outcome = write(state.stream()?, context);
         if outcome.is_pending() {
             self.0.writer.register(context.waker());
@@ -73,7 +81,13 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        self.0.state.lock().stream = None;
+        let state = std::mem::take(&mut *self.0.state.lock());
+        // A handler that returns at the close frame gives its library no occasion to repeat it.
+        if let Some(stream) = state.stream
+            && state.is_reply_due
+        {
+            let _ = stream.try_write(&GOING_AWAY_REPLY);
+        }
         self.0.dropped.notify_one();
     }
 }
@@ -133,6 +147,7 @@ impl State {
             }
             self.ahead.extend(GOING_AWAY);
             self.input = Input::Ended;
+            self.is_reply_due = self.is_flushed;
         }
         let length = self.ahead.len().min(buffer.remaining());
         buffer.put_slice(self.ahead.drain(..length).as_slice());
@@ -177,7 +192,10 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.write(context, |stream, context| stream.poll_flush(context))
+        let mut state = self.0.state.lock();
+        state.is_flushed = true;
+        // A `TcpStream` has no buffer, so this never waits.
+        state.stream()?.poll_flush(context)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

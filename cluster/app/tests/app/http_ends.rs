@@ -50,7 +50,7 @@ impl Module for Chat {
 
     fn routes(&self, context: &ModuleContext) -> Router {
         Router::new()
-            .route("/socket/{reads}", get(socket))
+            .route("/socket/{kind}", get(socket))
             .route("/events", get(events).post(events))
             .route("/chat.Chat/One", post(unary))
             .route("/chat.Chat/Many", post(streaming))
@@ -60,18 +60,20 @@ impl Module for Chat {
 }
 
 /// Upgrades the connection by the same calls as axum's `on_upgrade`.
-async fn socket(permits: Permits, Path(reads): Path<bool>, request: Request) -> impl IntoResponse {
+async fn socket(permits: Permits, Path(kind): Path<String>, request: Request) -> impl IntoResponse {
     let response = create_response_with_body(&request, Body::empty).unwrap();
     tokio::spawn(async move {
         let io: Upgraded = hyper::upgrade::on(request).await.unwrap();
         let mut socket =
             WebSocketStream::from_raw_socket(TokioIo::new(io), Role::Server, None).await;
-        if !reads {
+        if kind == "deaf" {
             pending::<()>().await;
         }
         while let Some(Ok(message)) = socket.next().await {
             if message.is_text() {
                 socket.send(message).await.unwrap();
+            } else if kind == "returning" {
+                return;
             }
         }
         permits.acquire().await.unwrap().forget();
@@ -141,7 +143,7 @@ async fn finish(runtime: Runtime, end: End) -> bool {
 async fn a_websocket_is_closed_with_1001_and_its_handler_is_awaited() {
     let check = async |end| {
         let (runtime, permits) = start(HOUR).await;
-        let mut socket = connect(&runtime, "/socket/true").await;
+        let mut socket = connect(&runtime, "/socket/reading").await;
         // Each way to encode the length of a frame.
         for length in [0, 125, 126, 70_000] {
             socket.send("x".repeat(length).into()).await.unwrap();
@@ -159,10 +161,20 @@ async fn a_websocket_is_closed_with_1001_and_its_handler_is_awaited() {
 }
 
 #[tokio::test]
+async fn a_websocket_whose_handler_returns_at_the_close_frame_is_closed_with_1001() {
+    let (runtime, _) = start(HOUR).await;
+    let mut socket = connect(&runtime, "/socket/returning").await;
+    assert!(soon(runtime.shutdown(HOUR)).await);
+    let last = soon(socket.next()).await;
+    let Some(Ok(Message::Close(Some(frame)))) = last else { panic!("{last:?}") };
+    assert_eq!(u16::from(frame.code), 1001);
+}
+
+#[tokio::test]
 async fn a_websocket_whose_handler_does_not_end_is_cut_off() {
     for end in [End::Reload, End::Unload, End::Shutdown] {
         let (runtime, _) = start(SHORT).await;
-        let mut socket = connect(&runtime, "/socket/false").await;
+        let mut socket = connect(&runtime, "/socket/deaf").await;
         match end {
             End::Reload => _ = runtime.reload("chat").await.unwrap(),
             End::Unload => _ = runtime.unload("chat", Dependents::Refuse).await.unwrap(),
