@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST};
 use axum::http::{HeaderValue, Method, Request, StatusCode};
@@ -24,6 +25,10 @@ const STREAMS_MAX: u32 = 200;
 /// Maximum number of unread bytes of one request. It is a quarter of the connection's limit, so that
 /// one slow handler does not stop the other uploads.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+
+/// Time after a large response in which an ending connection waits for the client to close it. The
+/// response may still be in the kernel's buffer, which a closed socket discards at the client's next frame.
+const LINGER: Duration = Duration::from_secs(5);
 
 /// An executor that hands hyper's tasks to their connection, so that they end with it.
 #[derive(Clone)]
@@ -102,7 +107,8 @@ impl Connection {
                 () = &mut draining, if !is_ending => true,
                 outcome = connection.as_mut() => return self.log_outcome(outcome),
                 () = sleep(if is_ending { GRACE } else { idle }), if requests.is_empty() => {
-                    let is_sending = unsent.has_any() && last_response.elapsed() < options.stall;
+                    let is_sending = unsent.has_any() && last_response.elapsed() < options.stall
+                        || unsent.has_sent_much_within(LINGER);
                     if is_ending && !is_sending && begun.is_empty() {
                         return;
                     }

@@ -11,12 +11,16 @@ use std::time::Duration;
 use axum::body::{Bytes, HttpBody};
 use futures_util::future::BoxFuture;
 use hyper::body::{Buf, Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::tracker::TrackedBody;
 
 /// Maximum size of a piece. hyper takes the next piece when the client has room for the last one.
 const PIECE_BYTES_MAX: usize = 16 << 10;
+
+/// Maximum size of a response that is expected to leave the kernel's buffer at once.
+const SMALL_BYTES_MAX: usize = 64 << 10;
 
 tokio::task_local! {
     /// The time since which a piece of this task's response waits for the client. It is task-local
@@ -29,15 +33,21 @@ pub(super) struct PacedBody {
     body: TrackedBody,
     rest: Bytes,
     unsent: Unsent,
+    sent_bytes: usize,
 }
 
 /// A count of the bodies and pieces that a connection has not sent yet. Each of them has a clone.
+/// The value is the time of the latest piece of a large response.
 #[derive(Clone, Default)]
-pub(super) struct Unsent(Arc<()>);
+pub(super) struct Unsent(Arc<Mutex<Option<Instant>>>);
 
 impl Unsent {
     pub(super) fn has_any(&self) -> bool {
         Arc::strong_count(&self.0) > 1
+    }
+
+    pub(super) fn has_sent_much_within(&self, time: Duration) -> bool {
+        self.0.lock().is_some_and(|latest| latest.elapsed() < time)
     }
 }
 
@@ -67,12 +77,16 @@ pub(super) async fn unless_stalled(mut request: BoxFuture<'static, ()>, stall: D
 
 impl PacedBody {
     pub(super) fn new(body: TrackedBody, unsent: Unsent) -> Self {
-        Self { body, rest: Bytes::new(), unsent }
+        Self { body, rest: Bytes::new(), unsent, sent_bytes: 0 }
     }
 
     fn piece(&mut self, mut data: Bytes) -> Piece {
         WAITING_SINCE.with(|since| since.set(Some(Instant::now())));
         self.rest = data.split_off(data.len().min(PIECE_BYTES_MAX));
+        self.sent_bytes = self.sent_bytes.saturating_add(data.len());
+        if self.sent_bytes > SMALL_BYTES_MAX {
+            *self.unsent.0.lock() = Some(Instant::now());
+        }
         Piece { bytes: data, _unsent: self.unsent.clone() }
     }
 }

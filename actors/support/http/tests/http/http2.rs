@@ -7,9 +7,12 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Request, Response, request};
 use axum::routing::get;
+use futures_util::FutureExt;
+use futures_util::future::join;
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::time::timeout;
+use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional, duplex};
+use tokio::time::{advance, timeout};
 use umbel_http::{HttpOptions, HttpServer, Mounted, Routes};
 use umbel_testkit::clock;
 
@@ -36,7 +39,11 @@ struct Client(SendRequest<Body>);
 
 impl Client {
     async fn connect(server: &HttpServer) -> Self {
-        let io = TokioIo::new(Raw::connect(server).await.0);
+        Self::over(Raw::connect(server).await.0).await
+    }
+
+    async fn over(io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Self {
+        let io = TokioIo::new(io);
         let (sender, connection) = handshake(TokioExecutor::new(), io).await.unwrap();
         tokio::spawn(connection);
         Self(sender)
@@ -101,8 +108,30 @@ async fn a_shutdown_lets_a_response_complete() {
     let (server, _mounted) = start(HttpOptions::default()).await;
     let mut client = Client::connect(&server).await;
     let response = client.send(to("/m/much")).await;
-    let (interrupted, body) = tokio::join!(server.shutdown(TIMEOUT), body(response));
+    let (interrupted, body) = clock::frozen(join(server.shutdown(TIMEOUT), body(response))).await;
     assert_eq!((interrupted, body.unwrap().len()), (0, MUCH_BYTES));
+}
+
+#[tokio::test]
+async fn a_shutdown_waits_for_a_client_that_may_still_be_reading_a_large_response() {
+    let (server, _mounted) = start(HttpOptions::default()).await;
+    clock::frozen(async {
+        // The client talks through a relay, which stops once the server has written the response.
+        let mut socket = Raw::connect(&server).await.0;
+        let (near, mut far) = duplex(64 << 10);
+        let mut client = Client::over(near).await;
+        tokio::select! {
+            _ = copy_bidirectional(&mut socket, &mut far) => panic!("the connection has ended"),
+            _ = async { body(client.send(to("/m/much")).await).await } => {}
+        }
+        server.drain(TIMEOUT).now_or_never();
+        for _ in 0..30 {
+            advance(SHORT).await;
+        }
+        assert_eq!(server.connections(), 1);
+    })
+    .await;
+    assert_eq!(server.shutdown(TIMEOUT).await, 0);
 }
 
 #[tokio::test]
