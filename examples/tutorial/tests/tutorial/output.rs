@@ -28,10 +28,12 @@ fn masked(text: &str) -> Vec<Vec<&str>> {
 fn words(line: &str) -> Vec<&str> {
     // The machine, the room and the song of a repeated call follow from the seed.
     for mark in [" first: Playlist/", " a second time: Playlist/"] {
-        if line.contains(mark) && line.ends_with(", committed") {
+        if line.contains(mark) && line.contains(". Song ") {
             return vec![mark];
         }
     }
+    // So does this remark, which a report has if a kill has met a thread of SQLite.
+    let line = line.split_once(" (a thread did not end").map_or(line, |(before, _)| before);
     let is_digit = |it: char| it.is_ascii_digit() || it == '.';
     let mut words: Vec<&str> = Vec::new();
     for word in line.split_whitespace() {
