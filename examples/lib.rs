@@ -97,6 +97,8 @@ pub mod pages {
     pub mod durable_jobs {}
     #[doc = include_str!("../docs/guides/durable-messages.md")]
     pub mod durable_messages {}
+    #[doc = include_str!("../docs/guides/stored-events.md")]
+    pub mod stored_events {}
     #[doc = include_str!("../docs/operations/one-durable-actor.md")]
     pub mod one_durable_actor {}
     #[doc = include_str!("../docs/guides/ending-actors.md")]
@@ -111,12 +113,16 @@ pub mod pages {
     pub mod http_and_databases {}
     #[doc = include_str!("../docs/guides/postgres.md")]
     pub mod postgres {}
+    #[doc = include_str!("../docs/guides/http-routes.md")]
+    pub mod http_routes {}
     #[doc = include_str!("../docs/guides/interfaces.md")]
     pub mod interfaces {}
     #[doc = include_str!("../docs/guides/mailboxes.md")]
     pub mod mailboxes {}
     #[doc = include_str!("../docs/guides/message-enums.md")]
     pub mod message_enums {}
+    #[doc = include_str!("../docs/guides/module-events.md")]
+    pub mod module_events {}
     #[doc = include_str!("../docs/guides/modules.md")]
     pub mod modules {}
     #[doc = include_str!("../docs/guides/other-code.md")]
