@@ -129,7 +129,7 @@ impl ModuleContext {
     /// [`RuntimeOptions::drain`] is cut off.
     ///
     /// Use it to end work that does not end by itself, such as server-sent events, a WebSocket or a
-    /// loop. Clients then connect to the new instance. A second later, server-sent events that answer a GET
+    /// loop. Clients then connect to the new instance. A second later, an `App`'s server-sent events that answer a GET
     /// end, and a WebSocket's handler reads a close frame. A WebSocket is work until its handler drops it.
     pub async fn retiring(&self) {
         self.phases.until(Phase::Retiring).await;

@@ -143,10 +143,9 @@ impl Http {
         let is_up = from_fn(move |request, next: Next| {
             while_up(status.clone(), is_held.clone(), request, next)
         });
-        let phases = instance.context.phases().clone();
-        let drain = instance.context.options().drain;
+        let context = instance.context.clone();
         let is_cut_off = from_fn(move |request, next: Next| {
-            cut_off::unless_cut_off(phases.clone(), drain, request, next)
+            cut_off::unless_cut_off(context.clone(), request, next)
         });
         let router = router.layer(is_cut_off).layer(is_up);
         match &self.layer {

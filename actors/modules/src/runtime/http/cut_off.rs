@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use umbel_http::__private::UpgradeEnd;
 use umbel_http::Problem;
 
+use crate::context::ModuleContext;
 use crate::phase::{Phase, Phases};
 
 /// Time in which the handlers of a retiring instance can send their last events and messages.
@@ -35,12 +36,13 @@ pub(in crate::runtime) fn is_handling(phases: &Phases) -> bool {
 
 /// Handles a request, but answers 503 if its instance is cut off before the response begins.
 pub(super) async fn unless_cut_off(
-    phases: Phases,
-    drain: Duration,
+    context: ModuleContext,
     request: Request,
     next: Next,
 ) -> Response {
-    let is_get = request.method() == Method::GET;
+    let (phases, drain) = (context.phases().clone(), context.options().drain);
+    // Programs on a plain runtime rely on all of `drain` for their streams.
+    let may_end = request.method() == Method::GET && context.resources().extension.is_some();
     let mut response = tokio::select! {
         biased;
         response = HANDLING.scope(phases.clone(), next.run(request)) => response,
@@ -62,7 +64,7 @@ pub(super) async fn unless_cut_off(
     // A client repeats a GET when its events end. The events of a POST, such as a model's answer, are
     // one result, which must not look complete if it is not.
     let kind = response.headers().get(header::CONTENT_TYPE);
-    let is_feed = is_get && kind.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
+    let is_feed = may_end && kind.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
     let end = if is_feed { after_grace(phases, drain) } else { cut_off(phases) };
     response.map(|body| Body::new(AbortableBody { body, end: end.fuse(), is_feed }))
 }
