@@ -23,6 +23,9 @@ const REFUSAL_PAUSE: Duration = Duration::from_millis(500);
 /// Time after the deadline in which cancelled jobs must end.
 const CANCEL_WITHIN: Duration = Duration::from_millis(200);
 
+/// Time for the next holders to read the states that have moved.
+const OPEN_WITHIN: Duration = Duration::from_secs(2);
+
 const LATE: &str = "it was not handed over in time, and may run on this node until it is";
 
 const OLDER_LEADER: &str = "they still run on this node, because a leader of an earlier release \
@@ -51,6 +54,8 @@ pub(crate) async fn withdraw(shared: &Shared, kind: &Kind, until: Instant) -> Ve
         (runner, state.runners.withdrawn.insert(kind.clone(), withdrawn))
     };
     let before = runner.census().unwrap_or_default().totals;
+    let lost_elsewhere = || shared.links.losses.lock().get(name).copied().unwrap_or(0);
+    let known = lost_elsewhere();
     let ran_in = Some(shared.state.lock()).filter(|it| runs(it, kind)).and_then(|it| it.session());
     shared.changed.send_replace(());
     let ended = poll(shared, |state| {
@@ -73,8 +78,14 @@ pub(crate) async fn withdraw(shared: &Shared, kind: &Kind, until: Instant) -> Ve
     if ran_in.is_some() && ran_in != shared.state.lock().session() {
         causes.push("it was killed with the lease of this node");
     }
+    if has_states && ran_in.is_some() {
+        // A holder reports the states that it cannot read before it opens their row.
+        let opened = shared.until(|it| (!is_opening(&it.table, kind)).then_some(()));
+        let _ = timeout_at(until.min(Instant::now() + OPEN_WITHIN), opened).await;
+    }
+    let now = runner.census().unwrap_or_default().totals;
     let mut report = ShutdownReport::default();
-    report::add_losses(&mut report, name, before, runner.census().unwrap_or_default().totals, 0);
+    report::add_losses(&mut report, name, before, now, lost_elsewhere() - known);
     let mut losses = take_overdue(&mut shared.state.lock(), kind);
     losses.append(&mut report.failed);
     if report.lost_messages > 0 {
@@ -202,6 +213,11 @@ pub(crate) fn is_on_offer(state: &State, kind: &Kind) -> bool {
         state.table.sessions().get(&id).is_some_and(|it| it.kinds.contains(kind))
             && !state.table.has_withdrawn(id, kind)
     })
+}
+
+fn is_opening(table: &Grants, kind: &Kind) -> bool {
+    let mut grants = rows(table, kind).filter_map(|(_, row)| row.grant);
+    grants.any(|it| it.follows.is_some() && it.actor.is_none())
 }
 
 fn has_taker(table: &Grants, kind: &Kind) -> bool {

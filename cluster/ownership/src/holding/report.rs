@@ -1,6 +1,6 @@
 //! The losses of a node that leaves, for its report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use umbel_actors::ShutdownReport;
 use umbel_cluster::__private::Account;
@@ -72,10 +72,17 @@ pub(crate) fn pass_on(shared: &Shared, entities: &Name, states: u64) {
     }
 }
 
-/// Reports states that this node could not read to the nodes that leave, which count them as moved.
+/// Reports states that this node could not read to the nodes that leave or withdraw, which count them as moved.
 pub(crate) fn pass_back(shared: &Shared, entities: &Name, states: u64) {
+    let withdrawn: BTreeSet<_> = {
+        let table = &shared.state.lock().table;
+        let sessions = table.sessions().iter().filter(|(id, session)| {
+            session.kinds.iter().any(|it| it.name() == entities && table.has_withdrawn(**id, it))
+        });
+        sessions.map(|(_, it)| it.enrolment.node.name.clone()).collect()
+    };
     for (node, status) in shared.links.present() {
-        if status.leaves() && node != shared.links.me {
+        if (status.leaves() || withdrawn.contains(&node)) && node != shared.links.me {
             // Without a link, the loss is still in this node's log and findings.
             let lost = Packet::Lost { entities: entities.clone(), states };
             let _ = shared.links.send(&Path::direct(node), lost);

@@ -138,3 +138,12 @@ async fn a_withdrawal_outlasts_its_deadline_and_a_raise_and_shards_return_after_
     load(&a.owned, options(3).move_states()).await;
     until(async || held() == 2).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_withdrawal_reports_the_states_that_the_next_holder_cannot_read() {
+    let (_cluster, [a, b, _]) = &Cluster::of_three().await;
+    let first = load(&b.owned, options(1).shards(1).move_states()).await;
+    call(&carts(&b.owned).await, 0, 0).await;
+    load(&a.owned, options(2).shards(1)).await;
+    assert_eq!(unload(&b.owned, first).await, ["carts (1 entities were lost on another node)"]);
+}
