@@ -12,6 +12,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_agents::__private::Plan;
 use umbel_agents::{AgentError, AgentRef, Agents, AgentsBuilder};
+#[cfg(feature = "cluster-agents")]
+use umbel_cluster_agents::__private::Membership;
 use umbel_modules::__private::Part;
 use umbel_modules::{Failure, ModuleContext, Registration};
 
@@ -178,6 +180,10 @@ impl Part for Definition {
     fn stop(&self, until: Instant) -> BoxFuture<'_, Vec<String>> {
         Box::pin(async move {
             let Some(running) = self.modules.lock().remove(self.context.name()) else {
+                #[cfg(feature = "cluster-agents")]
+                if let Ok(app) = App::of(&self.context) {
+                    return Membership::clear(app.ownership(), self.context.name(), until).await;
+                }
                 return Vec::new();
             };
             // A task of its own, so that a cancelled wait leaves no seats without agents.

@@ -78,12 +78,14 @@ impl Running {
     }
 
     pub(super) async fn stop(&self, until: Instant) -> Vec<String> {
-        let losses = self.control.stop(until).await;
         #[cfg(feature = "cluster-agents")]
         if let Some(membership) = &self.membership {
+            // No conversation of this node goes on until its seat has moved, so the moves get most of the time.
+            let now = Instant::now();
+            let losses = self.control.stop(now + until.saturating_duration_since(now) / 4).await;
             return [losses, membership.end(until).await].concat();
         }
-        losses
+        self.control.stop(until).await
     }
 }
 

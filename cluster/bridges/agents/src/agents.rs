@@ -19,7 +19,7 @@ use umbel_agents::{
 };
 use umbel_cluster::{Node, TopicError};
 use umbel_derive::DebugAsDisplay;
-use umbel_ownership::__private::Declaration;
+use umbel_ownership::__private::{Declaration, withdraw_entities};
 use umbel_ownership::{EntityOptions, Ownership, OwnershipError};
 
 use crate::envelope::Keyring;
@@ -28,6 +28,9 @@ use crate::seats::{Seats, root_of};
 
 /// Time for the status of one agent in a list. It covers a move after a crash.
 const STATUS_WITHIN: Duration = Duration::from_secs(10);
+
+/// Number of shards of the seats. Nodes of all releases must agree on it.
+const SHARDS: u16 = 256;
 
 /// The agents of a cluster. All nodes must define the same kinds, and share one store of sessions.
 ///
@@ -176,8 +179,9 @@ impl Membership {
         }
         let (agents, hosted) = watch::channel(Some(control.agents().clone()));
         let host = Arc::new(Host { agents: hosted, ownership: ownership.clone(), keyring });
-        let options = || EntityOptions::<Seat>::with_resources(host.clone()).end_with_lease();
-        let name = module.map_or(SEATS.into(), |it| format!("{SEATS}.{it}"));
+        let options =
+            || EntityOptions::<Seat>::with_resources(host.clone()).shards(SHARDS).end_with_lease();
+        let name = module.map_or(SEATS.into(), seats_of);
         let declaration = Declaration::entities(&name, options())?;
         if module.is_some() {
             declaration.offer(ownership).await?;
@@ -197,6 +201,18 @@ impl Membership {
         }
         self.declaration.withdraw(&self.ownership, until).await
     }
+
+    /// Hands over the seats that a failed or cancelled start of a module has left. Returns a line for each loss.
+    pub async fn clear(ownership: &Ownership, module: &str, until: Instant) -> Vec<String> {
+        if ownership.node().system().is_ending() {
+            return Vec::new();
+        }
+        withdraw_entities(ownership, &seats_of(module), SHARDS, until).await
+    }
+}
+
+fn seats_of(module: &str) -> String {
+    format!("{SEATS}.{module}")
 }
 
 impl ClusterAgent {
