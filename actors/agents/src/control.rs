@@ -91,6 +91,10 @@ impl Control {
         }
         let replaced = runtime.enforcer.replace(policy, spelling);
         *runtime.policy_error.lock() = replaced.err().map(|why| PolicyError(why.to_string()));
+        for pool in setup.pools.values() {
+            // The plan may have replaced a server that has failed.
+            (0..pool.servers()).for_each(|server| pool.places.avoid(server, Duration::ZERO));
+        }
         let former = std::mem::replace(&mut *runtime.setup.lock(), setup);
         drop(former);
     }

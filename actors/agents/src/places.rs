@@ -48,6 +48,11 @@ impl Places {
         Arc::new(Self { capacities, schedule, origin: Instant::now() })
     }
 
+    /// Returns the former places if they have the same capacities, so that their allotments still count.
+    pub(crate) fn or_former(self: Arc<Self>, former: Option<&Arc<Self>>) -> Arc<Self> {
+        former.filter(|it| it.capacities == self.capacities).cloned().unwrap_or(self)
+    }
+
     pub(crate) fn can_hold(&self, wanted: Amounts) -> bool {
         self.capacities.iter().any(|it| it.iter().zip(wanted).all(|(has, wanted)| wanted <= *has))
     }

@@ -41,14 +41,19 @@ pub(crate) struct Slot<'a> {
 }
 
 impl Pool {
-    pub(crate) fn new(models: Vec<Arc<dyn Model>>, allocation: Allocation) -> Self {
+    pub(crate) fn new(
+        models: Vec<Arc<dyn Model>>,
+        allocation: Allocation,
+        former: Option<&Arc<Self>>,
+    ) -> Self {
         let capacity = |it: About| {
             let rates = [it.calls_per_minute, it.tokens_per_minute];
             let [calls, tokens] = rates.map(|it| it.unwrap_or(u32::MAX));
             [narrow(it.calls_max as u64), calls, tokens, 0]
         };
         let places =
-            Places::new(models.iter().map(|it| capacity(it.about())).collect(), allocation);
+            Places::new(models.iter().map(|it| capacity(it.about())).collect(), allocation)
+                .or_former(former.map(|it| &it.places));
         Self { models, places, failure: Mutex::default(), window_tokens: Mutex::default() }
     }
 

@@ -155,11 +155,17 @@ impl AgentsBuilder {
     }
 
     fn plan(&mut self, former: Option<&Setup>) -> Result<Plan, StartError> {
-        let pool = |models: &Vec<_>| Arc::new(Pool::new(models.clone(), self.config.allocation));
-        let pools = self.models.iter().map(|(name, models)| (name.clone(), pool(models))).collect();
-        let (place_names, capacities) =
+        let allocation = self.config.allocation;
+        let alike = former.filter(|it| it.config.allocation == allocation);
+        let pools = self.models.iter().map(|(name, models)| {
+            let former = alike.and_then(|it| it.pools.get(name));
+            (name.clone(), Arc::new(Pool::new(models.clone(), allocation, former)))
+        });
+        let pools = pools.collect();
+        let (place_names, capacities): (Vec<String>, _) =
             self.places.drain(..).map(|it| (it.0, it.1.amounts())).unzip();
-        let places = Places::new(capacities, self.config.allocation);
+        let places = Places::new(capacities, allocation)
+            .or_former(alike.filter(|it| it.place_names == place_names).map(|it| &it.places));
         let mut kinds = BTreeMap::new();
         for agent in &self.agents {
             let invalid = |why| StartError::Invalid(format!("the kind {:?} {why}", agent.name));

@@ -64,6 +64,28 @@ async fn drained_agents_free_their_folder_when_their_last_reference_is_dropped()
     agents.trail().verify().await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_running_tool_keeps_its_place_across_a_reload() {
+    let (place, is_running) = (Place::new().await, Arc::new(AtomicBool::new(false)));
+    let builder = || {
+        let is_running = is_running.clone();
+        let train = move |_: Pay| {
+            is_running.store(true, Ordering::SeqCst);
+            std::future::pending::<Result<String, &'static str>>()
+        };
+        let all = Resources { memory_mb: 1, ..Resources::default() };
+        let desk = Agent::new("desk").function("train", train).needs("train", all);
+        place.builder(obedient()).place("gpu", all).agent(desk)
+    };
+    let control = builder().launch(None).await.unwrap();
+    let [ada, bob] = ["ada", "bob"].map(|key| control.agents().get("desk", key).unwrap());
+    ada.begin(r#"train {"cents":1}"#).await.unwrap().detach();
+    until(async || is_running.load(Ordering::SeqCst)).await;
+    control.apply(builder().plan_for(&control).unwrap()).await;
+    bob.begin(r#"train {"cents":1}"#).await.unwrap().detach();
+    until(async || control.agents().health().waiting_for_place == 1).await;
+}
+
 struct PanicsOnce(AtomicBool);
 
 impl Anchor for PanicsOnce {
