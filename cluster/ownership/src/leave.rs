@@ -52,7 +52,12 @@ async fn move_all(shared: &Shared, within: Duration) {
     tokio::select! {
         biased;
         _ = both => {}
-        () = leaderless(shared) => {}
+        () = leaderless(shared) => {
+            // The whole cluster ends, so the actors stop as those of its last node do.
+            if !has_taker(shared, |it| it.is_none_or(|it| !it.leaves())) && shared.state.lock().lease().is_some() {
+                stop_actors(shared).await;
+            }
+        }
     }
     shared.links.update(|status| status.is_leaving = true);
 }
@@ -108,10 +113,7 @@ async fn give_up_everything(shared: &Shared) {
     shared
         .until(|it| (it.table.index() >= index && !has_moves(shared, it, session)).then_some(()))
         .await;
-    if let Some(holdings) = &mut shared.state.lock().holdings {
-        holdings.close();
-    }
-    poll(shared, |state| state.holdings.as_ref().is_none_or(|it| it.is_idle())).await;
+    stop_actors(shared).await;
     shared.close_routes(Stage::Closing);
     // If this node leads, the next holders need it to open their rows without an election.
     let _ = timeout(OPENING, shared.until(|state| (!is_opening(&state.table)).then_some(()))).await;
@@ -125,6 +127,13 @@ async fn give_up_everything(shared: &Shared) {
         let others_stay = || links.present().values().any(|status| !status.is_leaving);
         shared.until(|_| (!votes() || !others_stay()).then_some(())).await;
     }
+}
+
+async fn stop_actors(shared: &Shared) {
+    if let Some(holdings) = &mut shared.state.lock().holdings {
+        holdings.close();
+    }
+    poll(shared, |state| state.holdings.as_ref().is_none_or(|it| it.is_idle())).await;
 }
 
 /// Waits for a condition that can change without a notification.
@@ -155,12 +164,12 @@ fn is_opening(table: &Grants) -> bool {
 }
 
 /// Returns whether a node that stays could take something from this one, once there is a leader.
-fn has_taker(shared: &Shared) -> bool {
+/// `stays` gets `None` for a node that this one does not hear.
+fn has_taker(shared: &Shared, stays: fn(Option<&Status>) -> bool) -> bool {
     let present = shared.links.present();
     let state = shared.state.lock();
-    let staying = state.table.sessions().iter().filter(|(_, it)| {
-        present.get(&it.enrolment.node.name).is_some_and(|status| !status.leaves())
-    });
+    let staying =
+        state.table.sessions().iter().filter(|(_, it)| stays(present.get(&it.enrolment.node.name)));
     (state.table.rows().values())
         .filter(|row| row.grant.is_some_and(|it| Some(it.session) == state.session()))
         .any(|row| {
@@ -178,7 +187,7 @@ async fn leaderless(shared: &Shared) {
         if timeout(election, leader.wait_for(Option::is_some)).await.is_ok() {
             continue;
         }
-        if !has_taker(shared) {
+        if !has_taker(shared, |it| it.is_some_and(|it| !it.leaves())) {
             return;
         }
         if !std::mem::replace(&mut has_warned, true) {

@@ -55,9 +55,12 @@ impl Module for Support {
 
 impl Support {
     async fn start(&self, folder: &Path, mode: &str) -> App {
-        let config =
-            RuntimeConfig::parse(&format!("[app]\nmode = {mode:?}"), ConfigFormat::Toml, [])
-                .unwrap();
+        let config = RuntimeConfig::parse(
+            &format!("cluster.lease = '30s'\n[app]\nmode = {mode:?}"),
+            ConfigFormat::Toml,
+            [],
+        )
+        .unwrap();
         let module = self.clone();
         App::builder("shop")
             .module(move || module.clone())

@@ -254,3 +254,19 @@ async fn a_request_that_outlasts_the_deadline_makes_the_end_unclean() {
     assert!(!app.shutdown(Duration::from_millis(200)).await.is_clean());
     assert!(matches!(timeout(LONG, app.run()).await, Ok(Err(AppError::Unclean(_)))));
 }
+
+#[tokio::test]
+async fn nodes_that_end_together_report_no_loss() {
+    let folder = tempdir().unwrap();
+    let start = || shop(folder.path(), "cluster.lease = '30s'").durable::<Counter>().start();
+    let (a, b) = (start().await.unwrap(), start().await.unwrap());
+    assert_eq!((add(&a).await, add(&b).await), (1, 2));
+    let first = a.ownership().leader();
+    tokio::join!(end(&a), async {
+        until(LONG, "the first node gives up the lead", async || {
+            b.ownership().leader() != first || a.system().is_stopping()
+        })
+        .await;
+        end(&b).await;
+    });
+}

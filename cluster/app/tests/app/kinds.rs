@@ -94,7 +94,8 @@ impl Module for Billing {
 }
 
 fn config(mode: &str, bank: &str) -> RuntimeConfig {
-    let text = format!("app.mode = '{mode}'\nmodules.billing.bank = '{bank}'");
+    let text =
+        format!("cluster.lease = '30s'\napp.mode = '{mode}'\nmodules.billing.bank = '{bank}'");
     RuntimeConfig::parse(&text, ConfigFormat::Toml, []).unwrap()
 }
 

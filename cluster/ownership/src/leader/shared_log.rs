@@ -103,10 +103,12 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
 fn candidate(shared: &Shared, index: u64, head: Option<&Head>) -> Candidate {
     let (links, present) = (&shared.links, shared.links.present());
     let has_leader = links.leader.borrow().is_some();
+    // If all nodes leave, one of them has to lead, so that they can close their sessions.
+    let all_leave = !has_successor(shared);
     let precedes = present.range(..&links.me).filter(|(node, status)| {
-        !status.leaves() && head.is_none_or(|head| head.leader != node.as_str())
+        (all_leave || !status.leaves()) && head.is_none_or(|head| head.leader != node.as_str())
     });
-    let rank = if links.own().leaves() { usize::MAX } else { precedes.count() };
+    let rank = if links.own().leaves() && !all_leave { usize::MAX } else { precedes.count() };
     Candidate { index, reach: present.len(), has_leader, rank }
 }
 
