@@ -16,6 +16,8 @@ pub(super) struct Availability {
     dependents: watch::Sender<()>,
     /// True from the failure of a required module until this one starts again.
     pub(super) has_lost_requirement: watch::Sender<bool>,
+    /// True once the module stops for good. The end of its instance is no failure then.
+    pub(super) is_unloaded: watch::Sender<bool>,
 }
 
 /// Marks a module as available until it is dropped.

@@ -190,6 +190,9 @@ impl Actor for Guard {
         Ended: Ended,
         _: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
+        if *self.availability.is_unloaded.borrow() {
+            return Ok(());
+        }
         match *self.availability.has_lost_requirement.borrow() {
             true => Err("a module that it requires has failed".into()),
             false => Err("the serving instance has ended".into()),

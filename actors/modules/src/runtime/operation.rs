@@ -119,6 +119,7 @@ impl Shared {
         let has_finished = has_handled && has_finished && others;
         instance.context.phases().begin(Phase::CutOff);
         self.log_unfinished_work(&instance, has_finished);
+        instance.availability.is_unloaded.send_replace(true);
         remove_child(&self.supervisor, module.to_owned()).await;
         instance.stop_parts(None, self.parts_deadline()).await;
         self.table.remove(module);
