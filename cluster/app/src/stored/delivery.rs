@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use umbel_actors::__private::rendezvous::place;
 use umbel_database::DatabaseKind;
 use umbel_database::sqlx::AnyConnection;
@@ -21,6 +22,9 @@ const SQLITE_WITHIN: Duration = Duration::from_secs(1);
 
 /// The time for which a handler leaves SQLite to other writers after it has exceeded that limit.
 const SQLITE_PAUSE: Duration = Duration::from_secs(2);
+
+/// Maximum number of a handler's transactions that wait for SQLite. With fewer, a busy module would get most writes.
+const SQLITE_TRANSACTIONS: usize = 32;
 
 /// Maximum number of a handler's open transactions on PostgreSQL, so that a backlog does not exhaust the pool.
 const POSTGRES_TRANSACTIONS: usize = 4;
@@ -44,6 +48,8 @@ pub(super) struct Subscriber {
     subscription: Subscription,
     is_on_sqlite: bool,
     transactions: Semaphore,
+    /// The end of the last [`SQLITE_PAUSE`].
+    paused_until: Mutex<Instant>,
 }
 
 impl Delivery {
@@ -95,35 +101,43 @@ impl Delivery {
                 "an event has one transaction; run all its SQL in one call of `transact`",
             ));
         }
-        let Subscriber { subscription, is_on_sqlite, transactions } = &*self.subscriber;
+        let Subscriber { subscription, is_on_sqlite, transactions, paused_until } =
+            &*self.subscriber;
         let _permit = transactions.acquire().await?;
         let now = self.app.system().clock().now();
-        let mut is_late = false;
-        let transaction = subscription.store.database().transact(async |connection| {
-            // The receipt comes first, so a competing attempt waits here and never runs its closure.
-            if !subscription.add_receipt(connection, self.id, now).await? {
+        let mut waiting = Some(work);
+        loop {
+            let transaction = subscription.store.database().transact(async |connection| {
+                let is_paused = Instant::now() < *paused_until.lock();
+                let Some(work) = waiting.take_if(|_| !is_paused) else { return Ok(()) };
+                // The receipt comes first, so a competing attempt waits here and never runs its closure.
+                if !subscription.add_receipt(connection, self.id, now).await? {
+                    return Ok(());
+                }
+                if !is_on_sqlite {
+                    return work(connection).await;
+                }
+                timeout(SQLITE_WITHIN, work(connection)).await.unwrap_or_else(|_| {
+                    *paused_until.lock() = Instant::now() + SQLITE_PAUSE;
+                    Err(late())
+                })
+            });
+            transaction.await?;
+            if waiting.is_none() {
                 return Ok(());
             }
-            if !is_on_sqlite {
-                return work(connection).await;
-            }
-            let outcome = timeout(SQLITE_WITHIN, work(connection)).await;
-            is_late = outcome.is_err();
-            outcome.unwrap_or_else(|_| Err(late()))
-        });
-        let outcome = transaction.await;
-        if is_late {
-            sleep(SQLITE_PAUSE).await;
+            let until = *paused_until.lock();
+            sleep_until(until).await;
         }
-        outcome
     }
 }
 
 impl Subscriber {
     pub(super) fn new(subscription: Subscription) -> Self {
         let is_on_sqlite = subscription.store.database().kind() == DatabaseKind::Sqlite;
-        let transactions = Semaphore::new(if is_on_sqlite { 1 } else { POSTGRES_TRANSACTIONS });
-        Self { subscription, is_on_sqlite, transactions }
+        let transactions =
+            Semaphore::new(if is_on_sqlite { SQLITE_TRANSACTIONS } else { POSTGRES_TRANSACTIONS });
+        Self { subscription, is_on_sqlite, transactions, paused_until: Mutex::new(Instant::now()) }
     }
 }
 
