@@ -20,7 +20,7 @@ use umbel_config::optional_duration;
 use umbel_config::{Source, Tree, environment, translate_sage};
 use umbel_services::{ConfigError, ConfigFormat, ConfigReader, ServicesConfig};
 
-pub use self::app::{AppSection, ClusterSection, Mode};
+pub use self::app::{AppSection, ClusterSection, Mode, ObserveSection};
 
 /// The prefix of environment variables that override the configuration file.
 pub const ENVIRONMENT_PREFIX: &str = "UMBEL_RUNTIME_";
@@ -78,6 +78,12 @@ pub struct RuntimeConfig {
     pub app: Option<AppSection>,
     #[doc(hidden)]
     pub cluster: Option<ClusterSection>,
+    #[doc(hidden)]
+    pub observe: Option<ObserveSection>,
+    /// The files that a reload looks for, if none was read.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub absent_files: Vec<PathBuf>,
     /// Variables that count as set unless the environment has them.
     #[serde(skip)]
     implied: Vec<(String, String)>,
@@ -367,7 +373,11 @@ impl RuntimeConfig {
     pub fn read_again(&self) -> Result<Self, ConfigError> {
         match &self.origin {
             Origin::Program => Ok(self.clone()),
-            Origin::Environment => Self::read_with(None, self.implied.clone(), self.forced.clone()),
+            Origin::Environment => {
+                let file = self.absent_files.iter().find(|it| it.exists()).map(PathBuf::as_path);
+                let config = Self::read_with(file, self.implied.clone(), self.forced.clone())?;
+                Ok(Self { absent_files: self.absent_files.clone(), ..config })
+            }
             Origin::File(file) => {
                 Self::read_with(Some(file), self.implied.clone(), self.forced.clone())
             }

@@ -147,7 +147,7 @@ mod view;
 
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::config::{AppSection, ClusterSection, Mode};
+    pub use crate::config::{AppSection, ClusterSection, Mode, ObserveSection};
     pub use crate::part::Part;
 }
 

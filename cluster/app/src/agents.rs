@@ -26,7 +26,7 @@ impl App {
     /// The reference stays valid across reloads, but not after an unload.
     ///
     /// # Errors
-    /// Returns the errors of [`Agents::get`], and [`AgentError::Stopped`] at the end of the application.
+    /// Returns the errors of [`Agents::get`]. An unknown kind gives [`AgentError::Stopped`] while any module does not run here.
     pub fn agent(&self, kind: &str, key: &str) -> Result<AgentRef, AgentError> {
         let mut all = Vec::new();
         for running in self.state::<Modules>().lock().values() {
@@ -35,7 +35,13 @@ impl App {
                 other => return other,
             }
         }
-        if self.system().is_ending() {
+        // The kind may belong to a module that does not run here.
+        let is_complete = self
+            .runtime()
+            .modules()
+            .iter()
+            .all(|it| it.state == umbel_modules::ModuleState::Running);
+        if self.system().is_ending() || !is_complete {
             return Err(AgentError::Stopped);
         }
         Err(AgentError::NoSuchKind { kind: kind.into(), known: all })

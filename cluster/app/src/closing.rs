@@ -27,7 +27,8 @@ struct Step {
 }
 
 impl Closing {
-    /// Adds work for `Flush` or `Close`. Its error is a loss in the report.
+    /// Adds work for `Flush` or `Close`. An error in `Close` is a loss in the report. One in `Flush` is logged, because
+    /// it loses no work.
     #[cfg(any(feature = "database", feature = "telemetry"))]
     pub(crate) fn at(
         &self,
@@ -66,7 +67,8 @@ impl Staged for Closing {
         let losses = join_all(steps.map(|Step { name, work, .. }| async move {
             let late = |_| Err("not finished by the deadline".to_owned());
             let why = timeout_at(until, work).await.unwrap_or_else(late).err()?;
-            Some(format!("{name} ({why})"))
+            tracing::warn!(target: "umbel", %why, "could not finish with {name}");
+            (stage == Stage::Close).then(|| format!("{name} ({why})"))
         }));
         async move {
             let losses = losses.await;

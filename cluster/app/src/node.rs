@@ -62,7 +62,7 @@ impl NodePlan {
             }
         };
         let builder =
-            self.changes.into_iter().fold(configured(builder, settings), |it, change| change(it));
+            self.changes.into_iter().fold(configured(builder, settings)?, |it, change| change(it));
         #[cfg(feature = "database")]
         let (builder, members) = if files.is_some() && settings.has_postgres() {
             let members = crate::members::Members::default();
@@ -145,7 +145,7 @@ fn certificates(settings: &Settings) -> Option<CertificateFiles> {
 /// Returns a node on a network in memory, which no other node has.
 fn alone(settings: &Settings) -> Result<(NodeName, NodeBuilder), AppError> {
     let name = slot::name(settings, 1)?;
-    let cluster = ClusterName::new(name.as_str()).map_err(AppError::start)?;
+    let cluster = ClusterName::new(settings.cluster_name()).map_err(AppError::start)?;
     let transport = MemoryNetwork::new().transport(Identity::new(cluster, name.clone()));
     let node = Node::builder().transport(transport).observe(Observe::new());
     Ok((name, node.control_thread(settings.place == Place::Process)))
@@ -162,8 +162,8 @@ fn development(name: &NodeName, settings: &Settings) -> Result<NodeBuilder, AppE
     Ok(node.credentials(credentials.map_err(AppError::start)?))
 }
 
-/// Applies the section `[cluster]`.
-fn configured(mut node: NodeBuilder, settings: &Settings) -> NodeBuilder {
+/// Applies the sections `[cluster]` and `[observe]`.
+fn configured(mut node: NodeBuilder, settings: &Settings) -> Result<NodeBuilder, AppError> {
     let cluster = &settings.cluster;
     if let Some(address) = &cluster.listen {
         node = node.listen(address);
@@ -176,8 +176,14 @@ fn configured(mut node: NodeBuilder, settings: &Settings) -> NodeBuilder {
     }
     if let Place::Isolated(_) = settings.place {
         node = node.observe(Observe::new().without_socket());
+    } else if let Some(observe) =
+        settings.config.observe.as_ref().filter(|_| settings.place == Place::Process)
+    {
+        let allowed: Vec<_> = serde_json::from_value(observe.allow.clone().into())
+            .map_err(|why| AppError::Start(format!("`observe.allow`: {why}")))?;
+        node = node.observe(allowed.into_iter().fold(Observe::new(), Observe::allow));
     }
-    cluster.roles.iter().fold(node.join(&cluster.join), NodeBuilder::role)
+    Ok(cluster.roles.iter().fold(node.join(&cluster.join), NodeBuilder::role))
 }
 
 /// Starts the ownership: with voters if the deployment has some, and else with the log that `shared_log` adds.
@@ -198,6 +204,9 @@ pub(crate) async fn start_ownership(
     }
     if settings.cluster.join_only {
         builder = builder.join_only();
+    }
+    if settings.cluster.non_voting {
+        return builder.voters(voters).start().await.map_err(AppError::start);
     }
     if !voters.is_empty() {
         let disk = DirStorage::open(process.folder.join("voter")).await.map_err(|why| {

@@ -114,9 +114,13 @@ impl Settings {
     fn check(&self) -> Result<(), &'static str> {
         let cluster = &self.cluster;
         if !cfg!(feature = "ownership")
-            && (self.config.cluster.is_some() || self.app.probes.is_some())
+            && (self.config.cluster.is_some()
+                || self.config.observe.is_some()
+                || self.app.probes.is_some())
         {
-            return Err("`[cluster]` and `app.probes` need the feature `ownership` of umbel");
+            return Err(
+                "`[cluster]`, `[observe]` and `app.probes` need the feature `ownership` of umbel",
+            );
         }
         if self.app.probes.is_some() && self.place != Place::Process {
             return Err("an isolated application has no probes: remove `app.probes`");
@@ -126,6 +130,9 @@ impl Settings {
         let has_address = cluster.listen.is_some() || cluster.advertise.is_some();
         let has_shared_log = cfg!(feature = "durable") && self.has_postgres();
         match self.deployment {
+            _ if cluster.non_voting && !has_voters => {
+                Err("`cluster.non_voting` needs `cluster.voters`")
+            }
             _ if cluster.join_only && !has_voters => {
                 Err("`cluster.join_only` needs `cluster.voters`")
             }
@@ -204,9 +211,14 @@ impl Settings {
         self.folder().join(node)
     }
 
+    /// Returns the application's name in the form that clusters and nodes have.
+    pub(crate) fn cluster_name(&self) -> String {
+        self.name.to_lowercase().replace('_', "-")
+    }
+
     /// Returns the name of a node that has no certificate of its own.
     pub(crate) fn node_name(&self, number: usize) -> String {
-        let numbered = || format!("{}-{number}", self.name.to_lowercase().replace('_', "-"));
+        let numbered = || format!("{}-{number}", self.cluster_name());
         self.cluster.node.clone().unwrap_or_else(numbered)
     }
 
@@ -282,9 +294,19 @@ fn read(
         return Ok(config);
     }
     // A link that leads nowhere is an error, and not an absent file.
-    let file = PathBuf::from(format!("{name}.toml"));
-    let file = file.symlink_metadata().is_ok().then_some(file.as_path());
-    RuntimeConfig::read_with(file, implied, forced).map_err(AppError::start)
+    let files = ["toml", "yaml", "yml"].map(|it| PathBuf::from(format!("{name}.{it}")));
+    let mut present = files.iter().filter(|it| it.symlink_metadata().is_ok());
+    let file = present.next().map(PathBuf::as_path);
+    if let Some((one, other)) = file.zip(present.next()) {
+        return Err(AppError::Start(format!(
+            "both {} and {} exist: keep one",
+            one.display(),
+            other.display()
+        )));
+    }
+    let mut config = RuntimeConfig::read_with(file, implied, forced).map_err(AppError::start)?;
+    config.absent_files = files.iter().flat_map(std::path::absolute).collect();
+    Ok(config)
 }
 
 /// Reads a variable. An empty one is refused: after a secret that was not filled in, the data would go to a local file.

@@ -43,6 +43,15 @@ pub struct ClusterSection {
     pub roles: Vec<String>,
     pub voters: Vec<String>,
     pub join_only: bool,
+    pub non_voting: bool,
     #[serde(deserialize_with = "optional_duration")]
     pub lease: Option<Duration>,
+}
+
+/// The section `[observe]`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "a table")]
+#[non_exhaustive]
+pub struct ObserveSection {
+    pub allow: Vec<String>,
 }

@@ -34,9 +34,11 @@ impl Runtime {
         modules: Vec<SharedModule>,
     ) -> Result<Self, StartRuntimeError> {
         if parts.extension.is_none()
-            && (parts.config.app.is_some() || parts.config.cluster.is_some())
+            && (parts.config.app.is_some()
+                || parts.config.cluster.is_some()
+                || parts.config.observe.is_some())
         {
-            tracing::warn!(target: "umbel::module", "the sections `app` and `cluster` have no effect: only an `App` reads them");
+            tracing::warn!(target: "umbel::module", "the sections `app`, `cluster` and `observe` have no effect: only an `App` reads them");
         }
         let owns_system = parts.system.is_none();
         let system = parts.system.unwrap_or_else(|| System::new(parts.name.as_str()));

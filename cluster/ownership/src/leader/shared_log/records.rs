@@ -85,9 +85,10 @@ impl Head {
             return Err(format!("the log has format {format}: use the release that wrote it"));
         }
         match parse::<Self>(json)? {
-            head if head.cluster != shared.node.cluster().as_str() => {
-                Err(format!("the log belongs to cluster {}: use another database", head.cluster))
-            }
+            head if head.cluster != shared.node.cluster().as_str() => Err(format!(
+                "the log belongs to cluster {}: use another database, or certificates of that cluster",
+                head.cluster
+            )),
             head if head.batches > BATCHES_MAX => Err(damaged("it has too many batches")),
             head => Ok(head),
         }
