@@ -128,6 +128,16 @@ impl Options {
         self
     }
 
+    /// Sets the concurrency, unless it differs from the default.
+    #[doc(hidden)]
+    pub fn or_concurrency(self, concurrency: usize) -> Self {
+        if self.concurrency == Self::new().concurrency {
+            self.concurrency(concurrency)
+        } else {
+            self
+        }
+    }
+
     /// Adds the resources of `other` whose types these options lack.
     #[doc(hidden)]
     pub fn or_resources_of(mut self, other: &Self) -> Self {

@@ -77,6 +77,7 @@ struct Plain<P>(P);
 
 /// A projection of one instance of a module. Two instances may run together, as two nodes may.
 struct Owned {
+    prepared: tokio::sync::OnceCell<()>,
     system: System,
     store: SqlStore,
     kind: &'static str,
@@ -113,6 +114,7 @@ pub(crate) fn add(
     let app = App::of(module)?;
     app.require_database()?;
     let owned = Arc::new(Owned {
+        prepared: Default::default(),
         system: module.system().clone(),
         store: app.store().clone(),
         kind,
@@ -181,7 +183,9 @@ impl Part for Owned {
             if self.failure.send_replace(None).is_some() {
                 *self.task.lock() = None;
             }
-            Ok(self.reader.prepare().await?)
+            // Only once, so that a module can restart while the database is away.
+            self.prepared.get_or_try_init(|| self.reader.prepare()).await?;
+            Ok(())
         })
     }
 

@@ -61,7 +61,7 @@ pub trait Register {
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        self.on_stored_event_with(crate::stored::options(), handle)
+        self.on_stored_event_with(Options::new(), handle)
     }
 
     /// Handles stored events with the attempts, pauses and concurrency of `options`.
@@ -167,7 +167,7 @@ impl AppBuilder {
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        self.on_stored_event_with(crate::stored::options(), handle)
+        self.on_stored_event_with(Options::new(), handle)
     }
 
     /// Handles stored events with the attempts, pauses and concurrency of `options`.

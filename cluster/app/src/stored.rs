@@ -36,11 +36,6 @@ const CONCURRENCY: usize = 32;
 #[derive(Default)]
 struct Names(Mutex<BTreeSet<&'static str>>);
 
-/// Returns the default options of a handler.
-pub(crate) fn options() -> Options {
-    Options::new().concurrency(CONCURRENCY)
-}
-
 /// Subscribes a module to the events of type `E`.
 pub(crate) fn register<E: StoredEvent, F: Future<Output = Result<(), Failure>> + Send + 'static>(
     module: &mut Registration,
@@ -61,7 +56,11 @@ fn subscribe(
     let kind = app.state::<Names>().get(format!("events/{}/{}", module.name(), topic.name));
     let subscription = Subscription { store: app.store().clone(), source: topic.kind, kind };
     let handler = Handler::new(subscription.clone(), handle);
-    durable::register_as::<Inbox>(module, kind, options.resource(handler))?;
+    durable::register_as::<Inbox>(
+        module,
+        kind,
+        options.or_concurrency(CONCURRENCY).resource(handler),
+    )?;
     projections::add(module, topic.kind, kind, Arc::new(Relay::new(app, topic, subscription)))
 }
 
