@@ -254,7 +254,14 @@ impl SlotHead {
             }
             Addressee::Internal => return,
         };
-        self.record_loss(|losses| losses.messages += count);
+        // A service's caller repeats a request that has found no actor, and a node's own messages are no work.
+        let is_refused = matches!(
+            why,
+            DeadLetterReason::Unread(Exit::NoSuchActor) | DeadLetterReason::Undeliverable(_)
+        );
+        if to != "umbel.coordinator" && !(is_refused && message == "umbel.ServiceMessage") {
+            self.record_loss(|losses| losses.add_messages(count, || format!("{message} to {to}")));
+        }
         system.dead_letter(DeadLetter::new(to, message, count, why));
     }
 }

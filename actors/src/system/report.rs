@@ -37,6 +37,8 @@ pub struct ShutdownReport {
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
     pub(crate) messages: u64,
+    /// The name and the receiver of the first of those, for the log.
+    pub(crate) first_message: Option<String>,
     failed: Vec<String>,
     killed: Vec<String>,
     cancelled: Vec<String>,
@@ -87,6 +89,11 @@ impl fmt::Display for ShutdownReport {
 }
 
 impl Losses {
+    pub(crate) fn add_messages(&mut self, count: u64, describe: impl FnOnce() -> String) {
+        self.messages += count;
+        self.first_message.get_or_insert_with(describe);
+    }
+
     pub(crate) fn add_failed(&mut self, actor: &SlotHead, why: &str) {
         if self.failed.len() < NAMES_MAX {
             self.failed.push(format!("{actor} ({why})"));

@@ -187,7 +187,8 @@ impl System {
         ending.finish(&mut report).await;
         if !report.is_clean() {
             let report = report.summary();
-            tracing::warn!(target: "umbel", system = self.name(), %report, "the shutdown lost work");
+            let first_message = self.inner.losses.lock().first_message.clone();
+            tracing::warn!(target: "umbel", system = self.name(), %report, first_message, "the shutdown lost work");
         }
         self.inner.topics.close();
         self.inner.stopped.send_replace(true);
