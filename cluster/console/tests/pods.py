@@ -1,4 +1,4 @@
-"""Runs the pods of examples/kubernetes/visits.yaml from their unpacked image: unshare --net pods.py BUNDLE.
+"""Runs the pods of examples/kubernetes/manifest.yaml from their unpacked image: unshare --net pods.py BUNDLE.
 
 This script stands in for the kubelet, for DNS and for cert-manager's CSI driver. It takes the variables,
 volumes and probes from the manifest. It needs root, and a network namespace of its own for the manifest's ports.
@@ -20,7 +20,7 @@ from pathlib import Path
 
 import yaml
 
-MANIFEST = Path(__file__).resolve().parents[3] / "examples/kubernetes/visits.yaml"
+MANIFEST = Path(__file__).resolve().parents[3] / "examples/kubernetes/manifest.yaml"
 OBJECTS = {(it["kind"], it["metadata"]["name"]): it for it in yaml.safe_load_all(MANIFEST.read_text())}
 SET = OBJECTS["StatefulSet", "visits"]["spec"]
 SPEC = SET["template"]["spec"]
