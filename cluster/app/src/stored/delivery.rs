@@ -48,7 +48,7 @@ pub(super) struct Subscriber {
     subscription: Subscription,
     is_on_sqlite: bool,
     transactions: Semaphore,
-    /// The end of the last [`SQLITE_PAUSE`].
+    /// The time until which the handler leaves SQLite to other writers.
     paused_until: Mutex<Instant>,
 }
 
@@ -107,6 +107,7 @@ impl Delivery {
         let now = self.app.system().clock().now();
         let mut waiting = Some(work);
         loop {
+            let queued = Instant::now();
             let transaction = subscription.store.database().transact(async |connection| {
                 let is_paused = Instant::now() < *paused_until.lock();
                 let Some(work) = waiting.take_if(|_| !is_paused) else { return Ok(()) };
@@ -117,10 +118,15 @@ impl Delivery {
                 if !is_on_sqlite {
                     return work(connection).await;
                 }
-                timeout(SQLITE_WITHIN, work(connection)).await.unwrap_or_else(|_| {
+                let begun = Instant::now();
+                let outcome = timeout(SQLITE_WITHIN, work(connection)).await;
+                if outcome.is_err() {
                     *paused_until.lock() = Instant::now() + SQLITE_PAUSE;
-                    Err(late())
-                })
+                } else if queued.elapsed() > SQLITE_WITHIN {
+                    // The queue is long, so the handler's other transactions go to its end for a while.
+                    *paused_until.lock() = Instant::now() + begun.elapsed();
+                }
+                outcome.unwrap_or_else(|_| Err(late()))
             });
             transaction.await?;
             if waiting.is_none() {
