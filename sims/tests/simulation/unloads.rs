@@ -149,7 +149,14 @@ fn ownership(node: &Node) -> OwnershipBuilder {
 }
 
 async fn change(host: Host, node: Node, run: Run) -> Result<(), Failure> {
-    let owned = ownership(&node).storage(host.storage()).start().await?;
+    // A start fails while the disk does.
+    let owned = loop {
+        match ownership(&node).storage(host.storage()).start().await {
+            Ok(owned) => break owned,
+            Err(why) if node.system().is_ending() => return Err(why.into()),
+            Err(_) => sleep(SECOND).await,
+        }
+    };
     let durables = Durables::start(&owned, host.store()).await?;
     let draw = |count| (node.system().random() % count) as u32;
     let mut loaded = Some(Instance::load(&host, &owned, &durables).await);
