@@ -65,7 +65,7 @@ impl Site {
                 let issued = authority.issue(&node.parse().unwrap(), &IssueOptions::new()).unwrap();
                 issued.save(home.join("certificates"), Overwrite::Refuse).unwrap();
                 settings += &format!(
-                    "[cluster]\ncertificates = 'certificates'\nnode = '{node}'\nlisten = '127.0.0.1:0'\n"
+                    "[cluster]\nlease = '30s'\ncertificates = 'certificates'\nnode = '{node}'\nlisten = '127.0.0.1:0'\n"
                 );
             }
             fs::write(home.join("orders.toml"), settings).unwrap();
