@@ -132,7 +132,7 @@ enum End {
 /// Ends the serving instance, and then the runtime. Returns whether the shutdown was clean.
 async fn finish(runtime: Runtime, end: End) -> bool {
     match end {
-        End::Reload => _ = runtime.reload("chat").await.unwrap(),
+        End::Reload => runtime.reload("chat").await.unwrap(),
         End::Unload => _ = runtime.unload("chat", Dependents::Refuse).await.unwrap(),
         End::Shutdown => {}
     }
@@ -176,7 +176,7 @@ async fn a_websocket_whose_handler_does_not_end_is_cut_off() {
         let (runtime, _) = start(SHORT).await;
         let mut socket = connect(&runtime, "/socket/deaf").await;
         match end {
-            End::Reload => _ = runtime.reload("chat").await.unwrap(),
+            End::Reload => runtime.reload("chat").await.unwrap(),
             End::Unload => _ = runtime.unload("chat", Dependents::Refuse).await.unwrap(),
             End::Shutdown => assert!(!runtime.shutdown(SHORT).await),
         }
