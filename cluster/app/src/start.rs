@@ -233,11 +233,12 @@ fn runtime_of(app: &App) -> RuntimeBuilder {
         runtime = runtime.database(app.database().clone());
     }
     #[cfg(feature = "ownership")]
+    if !app.is_alone() {
+        runtime = umbel_cluster_modules::OnNode::node(runtime, app.node());
+    }
+    #[cfg(all(feature = "http", feature = "ownership"))]
     {
         let node = app.node().clone();
-        if !app.is_alone() {
-            runtime = umbel_cluster_modules::OnNode::node(runtime, &node);
-        }
         runtime = runtime.ready_when("node", move || match node.owner() {
             Some(owner) if owner.is_ready() => Ok(()),
             _ => Err("no lease, or not able to vote yet; see `umbel status`".to_owned()),
