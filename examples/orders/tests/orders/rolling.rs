@@ -284,8 +284,10 @@ async fn when_one_process_on_sqlite_restarts_and_reloads_no_request_fails_and_th
 }
 
 #[tokio::test]
-#[ignore = "it needs the processors for itself: `.ci/long rolling`"]
 async fn when_three_nodes_on_postgres_restart_and_reload_no_request_fails_and_the_books_agree() {
+    if env::var_os("TEST_IDLE").is_none() {
+        return skip("idle", "set TEST_IDLE=1 if nothing else runs, as `.ci/long rolling` does");
+    }
     if !env::var("TEST_POSTGRES_URL").is_ok_and(|url| url.contains("host=/")) {
         return skip("postgres", "set TEST_POSTGRES_URL to a Unix socket, with `host=/FOLDER`");
     }
