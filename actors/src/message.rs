@@ -64,6 +64,10 @@ pub trait Message: ractor::Message {
     #[doc(hidden)]
     const IS_PRIVATE: bool = false;
 
+    /// The receiver that a dead letter names, unless the message itself has another.
+    #[doc(hidden)]
+    const ADDRESSEE: Addressee = Addressee::Actor;
+
     /// The names of the methods, if the messages are calls.
     #[doc(hidden)]
     const METHOD_NAMES: &'static [&'static str] = &[];
@@ -93,7 +97,7 @@ pub trait Message: ractor::Message {
     /// Returns the receiver that a dead letter for this message names.
     #[doc(hidden)]
     fn addressee(&self) -> Addressee {
-        Addressee::Actor
+        Self::ADDRESSEE
     }
 }
 
@@ -104,7 +108,7 @@ pub fn name_of<M: Message>(message: &M) -> &'static str {
     M::method_of(message).and_then(|method| M::METHOD_NAMES.get(method)).unwrap_or(&M::NAME)
 }
 
-/// The receiver of a message, if one actor runs many.
+/// The receiver of a message, which decides how its loss is reported.
 #[doc(hidden)]
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Addressee {
@@ -112,6 +116,8 @@ pub enum Addressee {
     Actor,
     /// The entity with this key.
     Entity(String),
+    /// A service. Each of its messages has a caller, which gets an error if the service refuses it.
+    Service,
     /// No user has sent the message, so its loss is no dead letter.
     Internal,
 }

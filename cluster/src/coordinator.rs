@@ -47,6 +47,7 @@ use crate::transport::Transport;
 
 /// Messages of the coordinator.
 #[derive(Message)]
+#[message(__addressee = Internal)]
 pub(crate) enum Coordinate {
     /// A request to join the cluster through these seeds, which are dialled until they answer.
     Join(Vec<Endpoint>),

@@ -15,7 +15,7 @@ use crate::service::Outcome;
 /// The messages of a service's actor, local and remote. Callers use a
 /// [`ServiceHandle`](crate::ServiceHandle), which sends them.
 #[derive(Debug, Message, Serialize, Deserialize)]
-#[message(remote, name = "umbel.ServiceMessage")]
+#[message(remote, name = "umbel.ServiceMessage", __addressee = Service)]
 pub enum ServiceMessage {
     /// Executes a request.
     Call(Box<Request>),

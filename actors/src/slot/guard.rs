@@ -121,9 +121,8 @@ impl<M: Message> Drop for End<M> {
 fn report_unread(head: &SlotHead, exit: &Exit, unread: BTreeMap<(Addressee, &str), u64>) {
     // Dead letters go to subscribers, whose code may panic.
     for ((to, name), count) in unread {
-        let _ = contained::run(|| {
-            head.lose_for(to, name, count, DeadLetterReason::Unread(exit.clone()))
-        });
+        let _ =
+            contained::run(|| head.lose(to, name, count, DeadLetterReason::Unread(exit.clone())));
     }
 }
 

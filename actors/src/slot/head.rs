@@ -236,30 +236,26 @@ impl SlotHead {
         }
     }
 
-    /// Reports accepted messages that the actor will not handle.
-    pub(crate) fn lose(&self, message: &str, count: u64, why: DeadLetterReason) {
-        self.lose_for(Addressee::Actor, message, count, why);
-    }
-
     /// Reports accepted messages that the actor, or one of its entities, will not handle.
-    pub(crate) fn lose_for(&self, to: Addressee, message: &str, count: u64, why: DeadLetterReason) {
+    pub(crate) fn lose(&self, to: Addressee, message: &str, count: u64, why: DeadLetterReason) {
         let Some(system) = self.system.upgrade().filter(|_| count > 0) else { return };
         self.audit(|| Step::Lost(count));
+        // The request never entered a mailbox, and its caller learns that it was not executed.
+        let is_refused = to == Addressee::Service
+            && matches!(
+                why,
+                DeadLetterReason::Unread(Exit::NoSuchActor) | DeadLetterReason::Undeliverable(_)
+            );
         let label = self.label().to_string();
         let to = match to {
-            Addressee::Actor => label,
+            Addressee::Actor | Addressee::Service => label,
             // A worker is named by its type of entities and an epoch.
             Addressee::Entity(key) => {
                 format!("{}/{key}", label.rsplit_once('@').map_or(&*label, |it| it.0))
             }
             Addressee::Internal => return,
         };
-        // A service's caller repeats a request that has found no actor, and a node's own messages are no work.
-        let is_refused = matches!(
-            why,
-            DeadLetterReason::Unread(Exit::NoSuchActor) | DeadLetterReason::Undeliverable(_)
-        );
-        if to != "umbel.coordinator" && !(is_refused && message == "umbel.ServiceMessage") {
+        if !is_refused {
             self.record_loss(|losses| losses.add_messages(count, || format!("{message} to {to}")));
         }
         system.dead_letter(DeadLetter::new(to, message, count, why));

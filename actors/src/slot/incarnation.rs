@@ -231,7 +231,7 @@ impl<M: Message> Incarnation<M> {
         if let Some(slot) = self.slot.upgrade() {
             self.receipt(&mut Meta::default(), Position::Any).iter().for_each(Receipt::report);
             let exit = self.lifecycle.failure().map_or(Exit::Stopped, Exit::Failed);
-            slot.head.lose(name, 1, DeadLetterReason::Unread(exit));
+            slot.head.lose(M::ADDRESSEE, name, 1, DeadLetterReason::Unread(exit));
         }
     }
 
@@ -314,7 +314,7 @@ impl<M: Message> Incarnation<M> {
         }
         // ractor drops its own mailbox, so only the gate knows how many messages were in it.
         if self.ractor.is_some() {
-            lost.insert((Addressee::Actor, M::NAME), self.lifecycle.gate.depth());
+            lost.insert((M::ADDRESSEE, M::NAME), self.lifecycle.gate.depth());
         }
         lost
     }

@@ -33,6 +33,7 @@ impl<M: Message> SlotOwner<M> {
         }
         for ((is_remote, name), count) in lost {
             self.head.lose(
+                M::ADDRESSEE,
                 name,
                 count,
                 match is_remote {
@@ -49,7 +50,7 @@ impl<M: Message> SlotOwner<M> {
                 envelope.discard();
             }
             for (name, count) in lost {
-                self.head.lose(name, count, DeadLetterReason::Unread(exit.clone()));
+                self.head.lose(M::ADDRESSEE, name, count, DeadLetterReason::Unread(exit.clone()));
             }
         }
     }

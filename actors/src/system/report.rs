@@ -25,7 +25,7 @@ pub struct ShutdownReport {
     /// lists other work that was cut off, such as requests, events and hooks.
     pub failed: Vec<String>,
     /// Number of accepted messages that were not handled. Each is in a
-    /// [dead letter](crate::DeadLetter).
+    /// [dead letter](crate::DeadLetter). A request that a stopped service refuses is not counted.
     pub lost_messages: u64,
     /// The first 1,000 actors whose [piped work](crate::simple::Context::pipe_to_self) was cancelled.
     pub cancelled: Vec<String>,

@@ -80,6 +80,8 @@ struct Options {
     remote: bool,
     name: Option<LitStr>,
     crate_path: Option<Path>,
+    /// A variant of `Addressee`. Only Umbel's own messages set it.
+    addressee: Option<syn::Ident>,
 }
 
 fn options(input: &DeriveInput) -> syn::Result<Options> {
@@ -96,6 +98,10 @@ fn options(input: &DeriveInput) -> syn::Result<Options> {
             }
             if meta.path.is_ident("crate") {
                 options.crate_path = Some(crate_path::read(&meta)?);
+                return Ok(());
+            }
+            if meta.path.is_ident("__addressee") {
+                options.addressee = Some(meta.value()?.parse()?);
                 return Ok(());
             }
             Err(meta.error("expected `remote`, `name = \"...\"` or `crate = \"...\"`"))
@@ -154,6 +160,10 @@ fn expand(input: &DeriveInput, root: Tokens, module: &Tokens) -> syn::Result<Tok
         quote! { impl #actors::__private::derive::CrossesNodes for #ident {} }
     });
     let caller = caller::generate(&input.data, &actors);
+    let addressee = options.addressee.map(|variant| {
+        let of = quote!(#actors::__private::owned::Addressee);
+        quote! { const ADDRESSEE: #of = #of::#variant; }
+    });
     Ok(quote! {
         #[automatically_derived]
         impl #of #actors::__private::derive::ractor::Message for #ident #with #such {
@@ -182,6 +192,7 @@ fn expand(input: &DeriveInput, root: Tokens, module: &Tokens) -> syn::Result<Tok
             const NAME: &'static str = #name;
             const FINGERPRINT: u32 = #fingerprint;
             const CODEC: ::core::option::Option<#actors::__private::derive::Codec<Self>> = #codec;
+            #addressee
             #caller
         }
 
