@@ -198,7 +198,8 @@ pub(crate) async fn start_ownership(
     if is_alone && !(cfg!(feature = "durable") && settings.has_postgres()) {
         voters.push(process.node.id().name.to_string());
     }
-    let mut builder = Ownership::builder(&process.node).start_within(settings.start_within());
+    let mut builder =
+        Ownership::builder(&process.node).long_leave().start_within(settings.start_within());
     if let Some(lease) = settings.cluster.lease {
         builder = builder.lease(lease);
     }

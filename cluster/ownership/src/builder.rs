@@ -58,6 +58,7 @@ pub struct OwnershipBuilder {
     move_within: Option<Duration>,
     start_within: Duration,
     may_form: bool,
+    has_long_leave: bool,
     format_max: u8,
     probe: Option<Box<dyn Probe>>,
 }
@@ -93,6 +94,7 @@ impl OwnershipBuilder {
             move_within: None,
             start_within,
             may_form: true,
+            has_long_leave: false,
             format_max: FORMAT_MAX,
             probe: None,
         }
@@ -157,6 +159,12 @@ impl OwnershipBuilder {
             move_within: Some(time.clamp(Duration::from_secs(2), Duration::from_secs(3600))),
             ..self
         }
+    }
+
+    /// Lets the moves use 85 % of a leave's deadline, in a program that has finished its other work by then.
+    #[doc(hidden)]
+    pub fn long_leave(self) -> Self {
+        Self { has_long_leave: true, ..self }
     }
 
     /// Sets the time for which [`start`](Self::start) waits for the voters. Default: 60 s.
@@ -225,6 +233,7 @@ impl OwnershipBuilder {
                 lease,
                 freeze_max: self.freeze_max,
                 move_within: move_within.unwrap_or(Duration::from_secs(5)),
+                has_long_leave: self.has_long_leave,
                 is_move_within_set: move_within.is_some(),
                 first_voters,
                 log: log.map(|log| Client::new(log, lease, listening_max)),

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::{timeout, timeout_at};
-use umbel_actors::__private::{FAR_OFF, after, stages};
+use umbel_actors::__private::{FAR_OFF, after};
 use umbel_actors::System;
 use umbel_grants::{Command, Grants, SessionId};
 
@@ -22,17 +22,15 @@ const ELECTION: Duration = Duration::from_secs(2);
 /// Time for which a leaving node waits for the start of the actors that have moved.
 const OPENING: Duration = Duration::from_millis(500);
 
-/// Hands over within half of the deadline of a leave, or within 85 % if jobs need that, or in an `App`.
+/// Hands over within half of the deadline of a leave, or within 85 % if jobs or the builder ask for that.
 pub(crate) async fn hand_over(shared: &Shared, deadline: Duration) {
     let latest = after(deadline / 20 * 17);
     shared.state.lock().jobs_until = Some(after(System::time_for_jobs(deadline)));
     // Each shard waits for its own jobs.
     drop(shared.drain_jobs());
     let mut moves = pin!(move_all(shared, deadline / 2));
-    // An application has finished its other work, so it needs little time after the moves.
-    let is_application = !shared.node.system().staged(stages::Stage::Flush).is_empty();
     if timeout(deadline / 2, &mut moves).await.is_err()
-        && (is_application || shared.state.lock().has_long_jobs)
+        && (shared.has_long_leave || shared.state.lock().has_long_jobs)
     {
         let _ = timeout_at(latest, moves).await;
     }

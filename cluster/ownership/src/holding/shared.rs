@@ -38,6 +38,8 @@ pub(crate) struct Shared {
     pub(crate) move_within: Duration,
     /// True if the user has set that time, so that a leave does not extend it.
     pub(crate) is_move_within_set: bool,
+    /// True if the moves may use most of a leave's deadline.
+    pub(crate) has_long_leave: bool,
     /// The nodes that form the quorum. Empty on a development node, and with a shared log.
     pub(crate) first_voters: BTreeSet<NodeName>,
     /// The database that takes the place of voters.
