@@ -13,6 +13,7 @@ use umbel_actors::Backoff;
 #[must_use]
 pub struct Options {
     pub(crate) concurrency: usize,
+    is_concurrency_set: bool,
     pub(crate) turn_within: Duration,
     pub(crate) attempts: u32,
     pub(crate) pauses: Backoff,
@@ -44,6 +45,7 @@ impl Options {
     pub fn new() -> Self {
         Self {
             concurrency: 1024,
+            is_concurrency_set: false,
             turn_within: Duration::from_secs(30),
             attempts: 20,
             pauses: Backoff::exponential(Duration::from_secs(1), Duration::from_secs(3600)),
@@ -60,7 +62,7 @@ impl Options {
 
     /// Sets the number of turns that run at the same time on each node, each for another key. Default: 1,024.
     pub fn concurrency(self, concurrency: usize) -> Self {
-        Self { concurrency, ..self }
+        Self { concurrency, is_concurrency_set: true, ..self }
     }
 
     /// Sets the time after which a turn is cancelled, and fails. Default: 30 s.
@@ -128,14 +130,10 @@ impl Options {
         self
     }
 
-    /// Sets the concurrency, unless it differs from the default.
+    /// Sets the concurrency, unless the user has set one.
     #[doc(hidden)]
     pub fn or_concurrency(self, concurrency: usize) -> Self {
-        if self.concurrency == Self::new().concurrency {
-            self.concurrency(concurrency)
-        } else {
-            self
-        }
+        if self.is_concurrency_set { self } else { self.concurrency(concurrency) }
     }
 
     /// Adds the resources of `other` whose types these options lack.
