@@ -38,6 +38,7 @@ impl NodePlan {
         settings: &Settings,
         closing: &Closing,
     ) -> Result<(Process, Running), AppError> {
+        let observe = observe(settings)?;
         let files = certificates(settings);
         let mut slot = None;
         let mut system = None;
@@ -61,8 +62,8 @@ impl NodePlan {
                 builder.system(system.insert(start_system(name.as_str(), settings)).clone())
             }
         };
-        let builder =
-            self.changes.into_iter().fold(configured(builder, settings)?, |it, change| change(it));
+        let builder = configured(builder, observe, settings);
+        let builder = self.changes.into_iter().fold(builder, |it, change| change(it));
         #[cfg(feature = "database")]
         let (builder, members) = if files.is_some() && settings.has_postgres() {
             let members = crate::members::Members::default();
@@ -162,8 +163,22 @@ fn development(name: &NodeName, settings: &Settings) -> Result<NodeBuilder, AppE
     Ok(node.credentials(credentials.map_err(AppError::start)?))
 }
 
+/// Returns the options of the observer, or `None` if the node keeps its own.
+fn observe(settings: &Settings) -> Result<Option<Observe>, AppError> {
+    let section = settings.config.observe.as_ref();
+    let names = section.map(|it| it.allow.clone()).unwrap_or_default();
+    let allowed: Vec<_> = serde_json::from_value(names.into())
+        .map_err(|why| AppError::Start(format!("`observe.allow`: {why}")))?;
+    let observe = allowed.into_iter().fold(Observe::new(), Observe::allow);
+    Ok(match settings.place {
+        Place::Process => section.is_some().then_some(observe),
+        Place::Isolated(_) => Some(observe.without_socket()),
+        Place::Simulated(_) => None,
+    })
+}
+
 /// Applies the sections `[cluster]` and `[observe]`.
-fn configured(mut node: NodeBuilder, settings: &Settings) -> Result<NodeBuilder, AppError> {
+fn configured(mut node: NodeBuilder, observe: Option<Observe>, settings: &Settings) -> NodeBuilder {
     let cluster = &settings.cluster;
     if let Some(address) = &cluster.listen {
         node = node.listen(address);
@@ -174,16 +189,10 @@ fn configured(mut node: NodeBuilder, settings: &Settings) -> Result<NodeBuilder,
     if let Some(name) = &cluster.dns {
         node = node.discover(Dns::new(name).every(DNS_INTERVAL));
     }
-    if let Place::Isolated(_) = settings.place {
-        node = node.observe(Observe::new().without_socket());
-    } else if let Some(observe) =
-        settings.config.observe.as_ref().filter(|_| settings.place == Place::Process)
-    {
-        let allowed: Vec<_> = serde_json::from_value(observe.allow.clone().into())
-            .map_err(|why| AppError::Start(format!("`observe.allow`: {why}")))?;
-        node = node.observe(allowed.into_iter().fold(Observe::new(), Observe::allow));
+    if let Some(observe) = observe {
+        node = node.observe(observe);
     }
-    Ok(cluster.roles.iter().fold(node.join(&cluster.join), NodeBuilder::role))
+    cluster.roles.iter().fold(node.join(&cluster.join), NodeBuilder::role)
 }
 
 /// Starts the ownership: with voters if the deployment has some, and else with the log that `shared_log` adds.
