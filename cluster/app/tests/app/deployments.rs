@@ -15,6 +15,7 @@ use umbel::cluster::{Authority, IssueOptions};
 use umbel::database::sqlx;
 use umbel::http::axum::{Router, routing::get};
 use umbel::modules::{ConfigFormat, Failure, Module, ModuleContext, RuntimeConfig};
+use umbel::ownership::{EntityContext, EntityOptions};
 use umbel_testkit::until;
 
 const LONG: Duration = Duration::from_secs(60);
@@ -128,7 +129,7 @@ async fn a_second_production_process_on_postgres_starts_only_after_the_first() {
 #[cfg(unix)]
 #[tokio::test]
 async fn nodes_find_each_other_in_postgres_and_remove_stale_rows() {
-    /// Version 1 of the table, with the row of a node that was killed.
+    /// The row of a node that was killed.
     const STALE: &str =
         "INSERT INTO umbel_member (address, node, seen) VALUES ('', 'old', '2020-01-01')";
     let Some(server) = umbel_testkit::postgres::Server::start() else { return };
@@ -152,6 +153,60 @@ async fn nodes_find_each_other_in_postgres_and_remove_stale_rows() {
     })
     .await;
     assert_eq!(add(&b).await, 3);
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn with_version_1_of_the_table_of_members_a_node_starts_and_replaces_the_stale_row() {
+    let Some(server) = umbel_testkit::postgres::Server::start() else { return };
+    let url = server.url("postgres").to_string();
+    let database = umbel::database::Database::open(&url).await.unwrap();
+    sqlx::raw_sql(include_str!("members-1.sql")).execute(database.pool()).await.unwrap();
+    let folder = tempdir().unwrap();
+    let settings =
+        format!("database.url = '{url}'\n{}lease = '30s'", certified(folder.path(), "a"));
+    let app = shop(folder.path(), &settings).start().await.unwrap();
+    let own = [(app.node().address().unwrap(), "a".to_owned())];
+    until(LONG, "only a has a row", async || {
+        let rows = sqlx::query_as::<_, (String, String)>("SELECT address, node FROM umbel_member");
+        rows.fetch_all(database.pool()).await.unwrap() == own
+    })
+    .await;
+}
+
+#[derive(Default)]
+struct Locator;
+
+#[umbel::actor(entity(key = u64, resources = String))]
+impl Locator {
+    pub fn host(&mut self, context: &mut EntityContext<'_, Self>) -> String {
+        context.resources().clone()
+    }
+}
+
+#[tokio::test]
+async fn a_non_voting_node_among_voters_serves_calls_and_gets_no_vote() {
+    let folder = tempdir().unwrap();
+    let start = async |node: &str, more: &str| {
+        let settings = certified(folder.path(), node) + "voters = ['a']\nlease = '30s'\n" + more;
+        let options = EntityOptions::<Locator>::with_resources(node.to_owned());
+        shop(folder.path(), &settings).entities_with("locators", options).start().await.unwrap()
+    };
+    let a = start("a", "").await;
+    let seed = a.node().address().unwrap();
+    let b = start("b", &format!("non_voting = true\njoin = ['{seed}']")).await;
+    let locators = a.entities::<Locator>("locators").await.unwrap();
+    let mut key = 0_u64;
+    until(LONG, "an entity on b answers", async || {
+        key += 1;
+        LocatorRef::entity(&locators, key).host().await.is_ok_and(|it| it == "b")
+    })
+    .await;
+    for app in [&a, &b] {
+        let voters_and_spares = app.ownership().voter_states();
+        assert_eq!(Vec::from_iter(voters_and_spares.into_iter().map(|it| it.node)), ["a"]);
+    }
+    assert!(!b.folder().join("voter").exists());
 }
 
 #[tokio::test]
@@ -185,6 +240,7 @@ async fn a_wrong_setting_ends_the_start_with_one_line_that_names_it() {
         ("cluster.certificates = 'x'", "cluster.listen"),
         ("cluster = { certificates = 'x', listen = '127.0.0.1:0' }", "PostgreSQL"),
         ("cluster = { certificates = 'x', listen = '127.0.0.1:0', voters = ['a'] }", "tls.crt"),
+        ("cluster.non_voting = true", "cluster.voters"),
         ("cluster.node = '../a'", "cluster.node"),
         ("cluster.lease = '1h'", "lease"),
         ("http.listen = '[::]:0'", "loopback"),
@@ -192,6 +248,15 @@ async fn a_wrong_setting_ends_the_start_with_one_line_that_names_it() {
         let folder = tempdir().unwrap();
         let why = format!("{:?}", shop(folder.path(), settings).start().await.unwrap_err());
         assert!(why.contains(named) && !why.contains('\n'), "{settings}: {why}");
+    }
+}
+
+#[tokio::test]
+async fn an_unknown_value_in_observe_allow_ends_the_start_and_lists_the_known_ones() {
+    let folder = tempdir().unwrap();
+    let why = shop(folder.path(), "observe.allow = ['reboot']").start().await.unwrap_err();
+    for named in ["`observe.allow`", "`reboot`", "`restart`"] {
+        assert!(why.to_string().contains(named), "{why}");
     }
 }
 

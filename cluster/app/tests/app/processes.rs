@@ -41,6 +41,18 @@ async fn be_the_child() {
             app.start().await.unwrap();
             pending().await
         }
+        "operator" => {
+            let app = app.register(|_| Ok(())).start().await.unwrap();
+            let observer = app.node().observer().unwrap();
+            for change in ["reload", "restart"] {
+                let request = serde_json::json!({
+                    "v": 1, "change": change, "name": "shop", "confirm": "shop", "node": "shop-1",
+                });
+                let answer = observer.ask(&request.to_string()).await;
+                eprintln!("the answer to {change}: {answer}");
+            }
+            app.run().await
+        }
         "stuck" => app.module(|| Stuck).run().await,
         "failing" => {
             let mut options = RuntimeOptions::default();
@@ -191,4 +203,43 @@ async fn variables_complete_the_file_and_traces_are_exported_before_the_exit() {
     assert_eq!(process.status_after(Signal::TERM).await, Some(0));
     assert!(collector.spans().iter().any(|span| span.name.starts_with("GET")));
     assert!(folder.path().join("variable.db").exists());
+}
+
+#[tokio::test]
+async fn the_settings_of_a_yaml_file_take_effect() {
+    be_the_child().await;
+    for file in ["shop.yaml", "shop.yml"] {
+        let folder = tempdir().unwrap();
+        std::fs::write(folder.path().join(file), "database:\n  url: sqlite:yaml.db\n").unwrap();
+        let mut process = Process::start(folder.path(), "loop", &[]);
+        process.prints("shop is ready").await;
+        assert!(folder.path().join("yaml.db").exists(), "{file}");
+        process.status_after(Signal::KILL).await;
+    }
+}
+
+#[tokio::test]
+async fn with_two_files_of_settings_the_start_fails_and_names_both() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    for file in ["shop.toml", "shop.yaml"] {
+        std::fs::write(folder.path().join(file), "").unwrap();
+    }
+    let mut process = Process::start(folder.path(), "stuck", &[]);
+    process.prints("both shop.toml and shop.yaml exist").await;
+    assert_eq!(process.status().await, Some(1));
+}
+
+#[tokio::test]
+async fn with_observe_allow_an_operator_can_make_only_the_named_changes() {
+    be_the_child().await;
+    for mode in ["development", "production"] {
+        let folder = tempdir().unwrap();
+        let file = format!("app.mode = '{mode}'\nobserve.allow = ['reload']");
+        std::fs::write(folder.path().join("shop.toml"), file).unwrap();
+        let mut process = Process::start(folder.path(), "operator", &[]);
+        assert!(process.prints("the answer to reload").await.contains("was reloaded"));
+        assert!(process.prints("the answer to restart").await.contains("does not allow"));
+        process.status_after(Signal::KILL).await;
+    }
 }

@@ -1,7 +1,7 @@
 //! Stored events and projections of modules, on SQLite and PostgreSQL.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -374,6 +374,39 @@ async fn on_sqlite_a_durable_call_in_the_transaction_fails_with_advice() {
     until_dead(&app, 1, "before or after `transact`").await;
     until_done(&app, "mail", [1]).await;
     stop(app).await;
+}
+
+#[tokio::test]
+async fn when_a_handler_blocks_sqlite_a_later_writer_passes_its_queued_transactions() {
+    const EVENTS: usize = 16;
+    let queued = Arc::new(AtomicUsize::new(0));
+    let begun = Arc::new(AtomicUsize::new(0));
+    let shared = (Arc::new(tokio::sync::Barrier::new(EVENTS)), queued.clone(), begun.clone());
+    let block = move |_: Placed, delivery: Delivery| {
+        let (barrier, queued, begun) = shared.clone();
+        async move {
+            barrier.wait().await;
+            queued.fetch_add(1, Ordering::Relaxed);
+            let endless = async |_: &mut AnyConnection| {
+                begun.fetch_add(1, Ordering::Relaxed);
+                std::future::pending().await
+            };
+            delivery.transact(endless).await
+        }
+    };
+    let folder = TempDir::new().unwrap();
+    let app = App::builder("shop")
+        .isolated(folder.path())
+        .setting("app.mode", "production")
+        .setting("database.url", format!("sqlite:{}", folder.path().join("shop.db").display()))
+        // No transaction leaves the queue by a timeout.
+        .setting("database.busy_within", "2m")
+        .on_stored_event_with(attempts(1), block);
+    let app = app.start().await.unwrap();
+    publish(&app, [1; EVENTS]).await;
+    until(PATIENCE, "all are queued", async || queued.load(Ordering::Relaxed) == EVENTS).await;
+    let _writer = app.database().begin().await.unwrap();
+    assert!(begun.load(Ordering::Relaxed) < EVENTS);
 }
 
 #[tokio::test]
