@@ -55,17 +55,19 @@ impl Site {
             let node = format!("n{number}");
             let home = site.folder.path().join(&node);
             fs::create_dir(&home).unwrap();
-            // A debug build on a busy machine needs more than the default time to hand over its shards.
             let mut settings = format!(
-                "app.shutdown_within = '110s'\n\
-                 [http]\nlisten = '127.0.0.1:810{number}'\nshutdown_delay = '2s'\n\
+                "[http]\nlisten = '127.0.0.1:810{number}'\nshutdown_delay = '2s'\n\
                  admin = {{ listen = '127.0.0.1:820{number}', token = '{TOKEN}' }}\n"
             );
+            if cfg!(debug_assertions) {
+                // Beside other tests, a debug build needs more than the default time to finish its work.
+                settings += "[app]\nshutdown_within = '110s'\n";
+            }
             if processes > 1 {
                 let issued = authority.issue(&node.parse().unwrap(), &IssueOptions::new()).unwrap();
                 issued.save(home.join("certificates"), Overwrite::Refuse).unwrap();
                 settings += &format!(
-                    "[cluster]\nlease = '30s'\ncertificates = 'certificates'\nnode = '{node}'\nlisten = '127.0.0.1:0'\n"
+                    "[cluster]\ncertificates = 'certificates'\nnode = '{node}'\nlisten = '127.0.0.1:0'\n"
                 );
             }
             fs::write(home.join("orders.toml"), settings).unwrap();
@@ -285,8 +287,8 @@ async fn when_one_process_on_sqlite_restarts_and_reloads_no_request_fails_and_th
 
 #[tokio::test]
 async fn when_three_nodes_on_postgres_restart_and_reload_no_request_fails_and_the_books_agree() {
-    if env::var_os("TEST_IDLE").is_none() {
-        return skip("idle", "set TEST_IDLE=1 if nothing else runs, as `.ci/long rolling` does");
+    if cfg!(debug_assertions) {
+        return skip("optimization", "add `--release`, as `.ci/long rolling` does");
     }
     if !env::var("TEST_POSTGRES_URL").is_ok_and(|url| url.contains("host=/")) {
         return skip("postgres", "set TEST_POSTGRES_URL to a Unix socket, with `host=/FOLDER`");
