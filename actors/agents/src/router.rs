@@ -8,6 +8,11 @@ use crate::{AgentError, BoxFuture, Prompt, Publication, Verdict};
 
 /// The way to agents on other nodes.
 pub trait Router: Send + Sync + 'static {
+    /// Returns whether it carries requests after this node's agents have stopped.
+    fn outlasts_agents(&self) -> bool {
+        false
+    }
+
     /// Returns when the agent has stored the prompt.
     fn deliver<'a>(
         &'a self,

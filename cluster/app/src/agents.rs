@@ -23,7 +23,8 @@ use crate::app::App;
 impl App {
     /// Returns the agent of a kind for a key, on whichever node it lives. This node must run the kind's module.
     ///
-    /// The reference stays valid across reloads, but not after an unload.
+    /// The reference stays valid across reloads, but not after an unload. While this node ends, it reaches the
+    /// agent on another node.
     ///
     /// # Errors
     /// Returns the errors of [`Agents::get`]. An unknown kind gives [`AgentError::Stopped`] while any module does not run here.
@@ -32,6 +33,12 @@ impl App {
         for running in self.state::<Modules>().lock().values() {
             match running.control.agents().get(kind, key) {
                 Err(AgentError::NoSuchKind { known, .. }) => all.extend(known),
+                other => return other,
+            }
+        }
+        for agents in self.state::<Routing>().lock().values() {
+            match agents.get(kind, key) {
+                Err(AgentError::NoSuchKind { .. }) => {}
                 other => return other,
             }
         }
@@ -61,6 +68,9 @@ impl App {
 
 /// The running agents, by the names of their modules.
 type Modules = Mutex<BTreeMap<String, Arc<Running>>>;
+
+/// The stopped agents of a node that ends, by the names of their modules. They only pass requests to other nodes.
+type Routing = Mutex<BTreeMap<String, Agents>>;
 
 /// The agents as one instance of a module defines them.
 struct Definition {
@@ -185,6 +195,15 @@ impl Part for Definition {
 
     fn stop(&self, until: Instant) -> BoxFuture<'_, Vec<String>> {
         Box::pin(async move {
+            // Durable actors and entities answer until the leave, and may call agents.
+            #[cfg(feature = "cluster-agents")]
+            if self.context.system().is_ending()
+                && let (Some(running), Ok(app)) = (self.running(), App::of(&self.context))
+                && running.keep_routing()
+            {
+                let agents = running.control.agents().clone();
+                app.state::<Routing>().lock().insert(self.context.name().into(), agents);
+            }
             let Some(running) = self.modules.lock().remove(self.context.name()) else {
                 #[cfg(feature = "cluster-agents")]
                 if let Ok(app) = App::of(&self.context) {

@@ -92,7 +92,8 @@ impl AgentRef {
         router: &dyn Router,
         request: Request,
     ) -> Result<Response, AgentError> {
-        if self.runtime.is_stopping() {
+        let is_routed = router.outlasts_agents() && !self.runtime.system.is_stopping();
+        if self.runtime.is_stopping() && !is_routed {
             return Err(AgentError::Stopped);
         }
         let feed = |()| Response::Feed(Feed::default());

@@ -77,6 +77,14 @@ impl Running {
         Ok(Self { control, membership: Some(membership) })
     }
 
+    /// Lets references reach other nodes after the stop. Returns `false` if there can be none.
+    #[cfg(feature = "cluster-agents")]
+    pub(super) fn keep_routing(&self) -> bool {
+        let Some(membership) = &self.membership else { return false };
+        membership.keep_routing();
+        true
+    }
+
     pub(super) async fn stop(&self, until: Instant) -> Vec<String> {
         #[cfg(feature = "cluster-agents")]
         if let Some(membership) = &self.membership {

@@ -6,11 +6,15 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::sync::Barrier;
 use tokio::time::timeout;
 use umbel::App;
 use umbel::agents::{Agent, AgentError, AgentRef, Event, Prompt, Rules, Script};
 use umbel::app::Register;
-use umbel::modules::{ConfigFormat, Dependents, Failure, Module, Registration, RuntimeConfig};
+use umbel::modules::{
+    ConfigFormat, Dependents, Failure, Module, ModuleContext, Registration, RuntimeConfig,
+};
+use umbel::ownership::{EntityContext, EntityOptions};
 use umbel::services::ServiceHost;
 use umbel_testkit::agents::{MINUTE, Pay, Shop, approval, has, lenient, say, until};
 
@@ -255,4 +259,93 @@ async fn two_nodes_share_each_conversation_and_run_a_repeated_prompt_once() {
     }
     assert_eq!(support.payments(), 8);
     end(&apps[0]).await;
+}
+
+#[derive(Default)]
+struct Ticket;
+
+#[umbel::actor(entity(key = u8, resources = App))]
+impl Ticket {
+    pub async fn greet(&mut self, context: &mut EntityContext<'_, Self>) -> Result<String, String> {
+        greet(context.resources(), *context.key()).await.map_err(|why| why.to_string())
+    }
+}
+
+async fn greet(app: &App, key: u8) -> Result<String, AgentError> {
+    Ok(app.agent("desk", &key.to_string())?.ask("hello").await?.text)
+}
+
+/// A module that stops after the agents, and then meets the test twice.
+#[derive(Clone)]
+struct Front(Arc<Barrier>);
+
+impl Module for Front {
+    fn name(&self) -> &str {
+        "front"
+    }
+
+    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        let options = EntityOptions::<Ticket>::with_resources(App::of(module.context())?);
+        module.entities_with("tickets", options.shards(4));
+        Ok(())
+    }
+
+    async fn on_shutdown(&self, _: &ModuleContext) -> Result<(), Failure> {
+        self.0.wait().await;
+        self.0.wait().await;
+        Ok(())
+    }
+}
+
+impl Front {
+    async fn start(folder: &Path) -> (Self, App) {
+        let front = Self(Arc::new(Barrier::new(2)));
+        let config = RuntimeConfig::parse("cluster.lease = '30s'", ConfigFormat::Toml, []).unwrap();
+        let module = front.clone();
+        let app = App::builder("shop").module(move || module.clone()).module(Support::default);
+        (front, app.config(config).isolated(folder).start().await.unwrap())
+    }
+
+    /// Ends a node, and runs `work` between the stop of its agents and its leave.
+    async fn end_around(&self, app: &App, work: impl Future<Output = ()>) {
+        let between = async {
+            self.0.wait().await;
+            work.await;
+            self.0.wait().await;
+        };
+        tokio::join!(end(app), timeout(MINUTE, between)).1.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_entities_of_a_node_that_ends_reach_agents_while_another_node_runs_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let (first, leaving) = Front::start(folder.path()).await;
+    let (second, last) = Front::start(folder.path()).await;
+    let (tickets, kept) = (last.entities::<Ticket>("tickets").await.unwrap(), desk(&leaving, 0));
+    let served = async {
+        for key in 0..16 {
+            let answer = TicketRef::entity(&tickets, key).greet().within(MINUTE).await;
+            assert_eq!(answer.unwrap(), "version 0");
+        }
+        assert_eq!(kept.messages().await.unwrap().len(), 2);
+    };
+    first.end_around(&leaving, served).await;
+    assert_eq!(kept.ask("hello").await, Err(AgentError::Stopped));
+    let refused = async { assert_eq!(greet(&last, 0).await, Err(AgentError::Stopped)) };
+    second.end_around(&last, refused).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_end_together_do_not_wait_for_the_agents_of_each_other() {
+    let (folder, both) = (tempfile::tempdir().unwrap(), Barrier::new(2));
+    let nodes = [Front::start(folder.path()).await, Front::start(folder.path()).await];
+    join_all(nodes.iter().map(|(front, app)| {
+        front.end_around(app, async {
+            both.wait().await;
+            greet(app, 0).await.unwrap_err();
+            both.wait().await;
+        })
+    }))
+    .await;
 }

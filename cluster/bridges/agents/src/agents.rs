@@ -155,7 +155,7 @@ impl ClusterAgents {
 /// The part of a node's agents in their cluster.
 pub struct Membership {
     ownership: Ownership,
-    declaration: Declaration,
+    declaration: Arc<Declaration>,
     seats: Arc<Seats>,
     agents: watch::Sender<Option<Agents>>,
 }
@@ -182,7 +182,7 @@ impl Membership {
         let options =
             || EntityOptions::<Seat>::with_resources(host.clone()).shards(SHARDS).end_with_lease();
         let name = module.map_or(SEATS.into(), seats_of);
-        let declaration = Declaration::entities(&name, options())?;
+        let declaration = Arc::new(Declaration::entities(&name, options())?);
         if module.is_some() {
             declaration.offer(ownership).await?;
         }
@@ -192,11 +192,23 @@ impl Membership {
         Ok((control, Self { ownership: ownership.clone(), declaration, seats, agents }))
     }
 
+    /// Lets references reach other nodes until this one has left. Call it before the agents stop.
+    pub fn keep_routing(&self) {
+        self.seats.departure.begin();
+    }
+
     /// Hands the seats of stopped agents to other nodes. Returns a line for each loss.
     pub async fn end(&self, until: Instant) -> Vec<String> {
         self.agents.send_replace(None);
         // A leave hands everything over at once.
         if self.ownership.node().system().is_ending() {
+            if let Some(seats) = self.seats.entities.get() {
+                self.seats.departure.vacate(
+                    self.ownership.clone(),
+                    self.declaration.clone(),
+                    seats.clone(),
+                );
+            }
             return Vec::new();
         }
         self.declaration.withdraw(&self.ownership, until).await

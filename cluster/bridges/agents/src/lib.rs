@@ -5,6 +5,7 @@
 
 mod agents;
 mod anchors;
+mod departure;
 mod envelope;
 mod replays;
 mod seat;

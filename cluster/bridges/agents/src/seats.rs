@@ -14,6 +14,7 @@ use umbel_agents::{AgentError, BoxFuture, Prompt, Publication, Verdict};
 use umbel_cluster::{Node, TopicError};
 use umbel_ownership::Entities;
 
+use crate::departure::Departure;
 use crate::envelope::{Flaw, Keyring, Purpose};
 use crate::seat::{Mail, Order, POLL, Seat, TICKET, refusal};
 use crate::topic::Topic;
@@ -24,6 +25,7 @@ const RETRY_WITHIN: Duration = Duration::from_secs(60);
 /// The seats of all agents, and their topics.
 pub(crate) struct Seats {
     pub(crate) entities: SetOnce<Entities<Seat>>,
+    pub(crate) departure: Departure,
     node: Node,
     topics: Mutex<BTreeMap<String, Arc<Topic>>>,
     keyring: Arc<Keyring>,
@@ -31,7 +33,13 @@ pub(crate) struct Seats {
 
 impl Seats {
     pub(crate) fn new(node: &Node, keyring: Arc<Keyring>) -> Self {
-        Self { entities: SetOnce::new(), node: node.clone(), topics: Mutex::default(), keyring }
+        Self {
+            entities: SetOnce::new(),
+            departure: Departure::default(),
+            node: node.clone(),
+            topics: Mutex::default(),
+            keyring,
+        }
     }
 
     /// Returns a topic, and opens it at its first use.
@@ -51,10 +59,18 @@ impl Seats {
         agent: &str,
         order: &Order,
     ) -> Result<T, AgentError> {
-        self.attempt(agent, order, AgentError::Denied).await
+        self.departure.limit(Box::pin(self.attempt(agent, order, AgentError::Denied))).await
     }
 
     pub(crate) async fn repeated<T: DeserializeOwned>(
+        &self,
+        agent: &str,
+        order: &Order,
+    ) -> Result<T, AgentError> {
+        self.departure.limit(Box::pin(self.attempts(agent, order))).await
+    }
+
+    async fn attempts<T: DeserializeOwned>(
         &self,
         agent: &str,
         order: &Order,
@@ -122,6 +138,10 @@ impl Seats {
 }
 
 impl Router for Seats {
+    fn outlasts_agents(&self) -> bool {
+        self.departure.has_begun()
+    }
+
     fn deliver<'a>(
         &'a self,
         agent: &'a str,
