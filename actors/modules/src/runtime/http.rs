@@ -175,6 +175,11 @@ impl Http {
         Ok(PendingRequests { retired })
     }
 
+    /// Makes the routes of a module that is not loaded answer 503 until they are mounted.
+    pub(super) fn reserve(&self, module: &str, prepared: &PreparedRoutes) {
+        Group::new(&self.routes, module).reserve(&prepared.0);
+    }
+
     /// Returns the routes that are mounted.
     pub(super) fn mounted(&self, mount: &Mount) -> Option<PreparedRoutes> {
         mount.lock().as_ref().map(|(prepared, _)| prepared.clone())

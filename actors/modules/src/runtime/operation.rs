@@ -56,8 +56,11 @@ impl Shared {
         #[cfg(feature = "http")]
         let routes = self.http.prepare(&instance)?;
         #[cfg(feature = "http")]
-        if routes.is_some() {
+        if let Some(routes) = &routes {
             self.serve_by_default(&module).await?;
+            if instance.context.is_optional() {
+                self.http.reserve(&module, routes);
+            }
         }
         let loaded = Loaded::new(module.clone(), instance);
         let instance = loaded.current();
@@ -108,8 +111,12 @@ impl Shared {
         let requests = self.unmount(&loaded);
         let now = Instant::now();
         instance.finish_background(None, now + until.saturating_duration_since(now) / 10 * 9).await;
+        // Requests may call the services and publish events, so both go on for up to half of the
+        // time. A longer request is still not cut off before `until`.
+        let now = Instant::now();
+        requests.finish(now + until.saturating_duration_since(now) / 2).await;
         // Finish the events before withdrawing the services, because the handlers may call them.
-        // Events get three quarters of the time.
+        // Events get three quarters of the rest.
         let now = Instant::now();
         let has_handled =
             instance.finish_events(now + 3 * until.saturating_duration_since(now) / 4).await;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use umbel_actors::__private::after;
 use umbel_actors::supervision::Intensity;
 use umbel_actors::{Strategy, Supervisor, System};
 use umbel_services::ServiceManager;
@@ -149,8 +150,16 @@ impl Shared {
         }
         let _turn = self.begin_change(Vec::new).await.ok_or(LoadError::Stopped)?;
         self.resources.bus.started();
-        for instance in self.table.instances() {
-            instance.check_parts().await?;
+        // The other modules are checked again, because they may need a service of a stopped one.
+        while let Some(modules) = self.check_all().await? {
+            for module in modules {
+                tokio::select! {
+                    biased;
+                    () = self.stopping() => return Err(LoadError::Stopped),
+                    () = self.stop_module(&module, after(self.resources.options.drain)) => {}
+                }
+                failed.push(module);
+            }
         }
         for instance in self.table.instances() {
             instance.serve().await;
@@ -161,6 +170,23 @@ impl Shared {
             tokio::spawn(self.clone().load_eventually(module));
         }
         Ok(())
+    }
+
+    /// Checks the parts of the loaded modules. Returns the first module that fails, after its
+    /// dependents, or its error if one of them is not optional.
+    async fn check_all(&self) -> Result<Option<Vec<String>>, LoadError> {
+        for instance in self.table.instances() {
+            let Err(why) = instance.check_parts().await else { continue };
+            let mut modules = self.table.dependents(instance.name());
+            modules.push(instance.name().to_owned());
+            let mut loaded = modules.iter().filter_map(|name| self.table.find(name));
+            if !loaded.all(|it| it.current().context.is_optional()) {
+                return Err(why);
+            }
+            tracing::warn!(target: "umbel::module", %why, "starting without an optional module, which is tried again");
+            return Ok(Some(modules));
+        }
+        Ok(None)
     }
 
     /// Tries to load an optional module until it runs or the runtime stops.

@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use umbel_actors::supervision::{Backoff, Intensity};
+use umbel_modules::__private::Part;
 use umbel_modules::{
-    Failure, Module, ModuleContext, ModuleState, Registration, Runtime, RuntimeOptions,
+    Failure, Module, ModuleContext, ModuleState, Registration, Runtime, RuntimeBuilder,
+    RuntimeOptions,
 };
 use umbel_testkit::modules::Log;
 
@@ -23,6 +26,34 @@ struct Failing {
     fail: Arc<Notify>,
     cannot_start: Arc<AtomicBool>,
     failed_starts: Arc<AtomicUsize>,
+    tool: Option<Arc<Tool>>,
+}
+
+/// A part whose check fails while the flag is set.
+struct Tool(Arc<AtomicBool>);
+
+impl Part for Tool {
+    fn name(&self) -> String {
+        "tool".into()
+    }
+
+    fn start(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async {
+            if self.0.load(SeqCst) { Err(Failure::new("no service")) } else { Ok(()) }
+        })
+    }
+
+    fn serve(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn stop(&self, _: Instant) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async { Vec::new() })
+    }
 }
 
 impl Module for Failing {
@@ -39,6 +70,13 @@ impl Module for Failing {
     }
 
     fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        if let Some(tool) = self.tool.clone() {
+            module.part(tool);
+        }
+        #[cfg(feature = "http")]
+        module.routes(
+            axum::Router::new().route(&format!("/{}", self.name), axum::routing::get("up")),
+        );
         let fail = self.fail.clone();
         module.intensity(0, LONG).task("poll", move |_| {
             let failed = fail.clone().notified_owned();
@@ -73,9 +111,11 @@ fn module(name: &'static str, requires: &'static [&'static str], log: &Log) -> F
 async fn start(modules: &[Failing]) -> Runtime {
     let module_intensity = Intensity { restarts: 1, period: LONG };
     let options = RuntimeOptions { module_intensity, ..RuntimeOptions::default() };
-    let builder = Runtime::builder("shop").options(options);
-    let builder = modules.iter().cloned().fold(builder, |all, it| all.module(move || it.clone()));
-    builder.start().await.unwrap()
+    shop(modules).options(options).start().await.unwrap()
+}
+
+fn shop(modules: &[Failing]) -> RuntimeBuilder {
+    modules.iter().cloned().fold(Runtime::builder("shop"), |all, it| all.module(move || it.clone()))
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,4 +166,45 @@ async fn an_optional_module_pauses_between_its_restarts_even_without_a_backoff()
         tokio::task::yield_now().await;
     }
     assert!(reports.failed_starts.load(SeqCst) < 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_optional_module_whose_check_fails_is_tried_again_unless_a_necessary_one_requires_it() {
+    let (log, is_missing) = (Log::default(), Arc::new(AtomicBool::new(true)));
+    let tool = Some(Arc::new(Tool(is_missing.clone())));
+    let mut modules = [
+        Failing { is_optional: true, tool, ..module("agent", &[], &log) },
+        module("chat", &["agent"], &log),
+    ];
+    let why = shop(&modules).start().await.unwrap_err();
+    assert!(why.to_string().contains("no service"), "{why}");
+    log.take();
+    modules[1].is_optional = true;
+    let runtime = start(&modules).await;
+    assert_eq!(log.take(), ["+agent", "+chat", "-chat", "-agent"]);
+    sleep(LONG).await;
+    is_missing.store(false, SeqCst);
+    sleep(LONG).await;
+    assert!(runtime.modules().iter().all(|it| it.state == ModuleState::Running));
+}
+
+#[cfg(feature = "http")]
+#[tokio::test]
+async fn the_routes_of_optional_modules_that_are_down_at_the_start_answer_503() {
+    let a = Failing { is_optional: true, ..module("a", &[], &Log::default()) };
+    a.cannot_start.store(true, SeqCst);
+    let modules = [a.clone(), Failing { name: "b", ..a.clone() }, module("c", &[], &a.log)];
+    let config = umbel_modules::HttpConfig::new("127.0.0.1:0");
+    let runtime = shop(&modules).http(config).start().await.unwrap();
+    let address = runtime.http_addresses()[0];
+    let get = async |path| reqwest::get(format!("http://{address}/{path}")).await.unwrap().status();
+    let checks = async {
+        for (path, status) in [("a", 503), ("b", 503), ("c", 200), ("d", 404)] {
+            assert_eq!(get(path).await, status, "{path}");
+        }
+        a.cannot_start.store(false, SeqCst);
+        while get("a").await == 503 {}
+        assert_eq!(get("a").await, 200);
+    };
+    tokio::time::timeout(LONG, checks).await.unwrap();
 }

@@ -24,7 +24,10 @@ use umbel::http::axum::response::IntoResponse;
 use umbel::http::axum::response::sse::{Event, Sse};
 use umbel::http::axum::routing::{get, post};
 use umbel::http::axum::{Extension, Router};
-use umbel::modules::{Dependents, HttpConfig, Module, ModuleContext, Runtime, RuntimeOptions};
+use umbel::modules::{
+    Dependents, HttpConfig, Module, ModuleContext, Registration, Runtime, RuntimeOptions,
+};
+use umbel::services::{Failure, ServiceHost};
 
 /// A deadline that no test waits for.
 const HOUR: Duration = Duration::from_secs(3600);
@@ -44,6 +47,11 @@ impl Module for Chat {
         "chat"
     }
 
+    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        module.service(ServiceHost::new("farewell", || Farewell("bye")));
+        Ok(())
+    }
+
     fn prefix(&self) -> String {
         "/".into()
     }
@@ -51,6 +59,7 @@ impl Module for Chat {
     fn routes(&self, context: &ModuleContext) -> Router {
         Router::new()
             .route("/socket/{kind}", get(socket))
+            .route("/farewell", get(farewell))
             .route("/events", get(events).post(events))
             .route("/chat.Chat/One", post(unary))
             .route("/chat.Chat/Many", post(streaming))
@@ -87,6 +96,24 @@ async fn events(State(context): State<ModuleContext>) -> impl IntoResponse {
         Ok::<_, Infallible>(Event::default().data("bye"))
     });
     Sse::new(last.chain(stream::pending()))
+}
+
+struct Farewell(&'static str);
+
+#[umbel::actor(service)]
+impl Farewell {
+    pub fn text(&self) -> String {
+        self.0.to_owned()
+    }
+}
+
+/// Calls the module's own service for the body of the response.
+async fn farewell(permits: Permits, State(context): State<ModuleContext>) -> Body {
+    Body::from_stream(stream::once(async move {
+        permits.acquire().await.unwrap().forget();
+        let text = FarewellRef::service(context.services(), "farewell").text().await;
+        Ok::<_, Infallible>(text.unwrap_or_else(|why| why.to_string()))
+    }))
 }
 
 fn codec() -> ProstCodec<String, String> {
@@ -241,5 +268,18 @@ async fn a_grpc_stream_completes_with_its_trailers_during_a_shutdown() {
     assert_eq!(soon(answers.message()).await.unwrap().unwrap(), "late");
     drop(sender);
     assert_eq!(soon(answers.message()).await.unwrap_err().code(), Code::OutOfRange);
+    assert!(soon(ending).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_running_request_can_call_the_service_of_its_module_during_an_unload() {
+    let (runtime, permits) = start(HOUR).await;
+    let url = format!("http://{}/farewell", runtime.http_addresses()[0]);
+    let response = soon(reqwest::get(url)).await.unwrap();
+    let mut socket = connect(&runtime, "/socket/returning").await;
+    let ending = tokio::spawn(finish(runtime, End::Unload));
+    assert!(soon(socket.next()).await.unwrap().unwrap().is_close());
+    permits.add_permits(1);
+    assert_eq!(soon(response.text()).await.unwrap(), "bye");
     assert!(soon(ending).await.unwrap());
 }

@@ -42,7 +42,11 @@ impl Group {
                 for (prefix, router) in routers {
                     if old.iter().all(|entry| *entry.prefix != **prefix) {
                         // The group takes the place of those that were suspended here.
-                        groups.remove(|it| it.generation.is_none() && overlap(&it.prefix, prefix));
+                        groups.remove(|it| {
+                            it.generation.is_none()
+                                && !it.is_reserved
+                                && overlap(&it.prefix, prefix)
+                        });
                     }
                     groups.insert(&self.name, prefix, router)?;
                 }
@@ -51,6 +55,26 @@ impl Group {
                 Ok(old)
             })
             .map(|old| old.into_iter().filter_map(|it| Some(it.generation?.retired())).collect())
+    }
+
+    /// Makes the paths of these routers get status 503 until a group with this name or with a
+    /// conflicting route is mounted. A router that could not be mounted is left out.
+    pub fn reserve(self, routers: &[(String, Router)]) {
+        // The old routers are returned, so that they are dropped outside the table's lock.
+        self.routes.change(|table| {
+            let groups = &mut table.groups;
+            let old = groups.remove(|entry| entry.group == self.name);
+            for (prefix, router) in routers {
+                // `replace` reports the same error later.
+                let _ = groups.insert(&self.name, prefix, router);
+            }
+            for entry in groups.entries.values_mut().flatten().filter(|it| it.group == self.name) {
+                entry.generation = None;
+                entry.is_reserved = true;
+            }
+            groups.update_index();
+            old
+        });
     }
 
     /// Unmounts the routers. Their paths get status 503 until other routers take their place.
@@ -97,6 +121,8 @@ struct Entry {
     inner_fallbacks: Index,
     /// `None` if the group is suspended.
     generation: Option<Arc<Generation>>,
+    /// True if the group is still to be mounted. Sharing its prefix does not take its place.
+    is_reserved: bool,
 }
 
 impl Groups {
@@ -206,7 +232,16 @@ impl Entry {
         let has_fallback = has_fallback(router);
         let inner_fallbacks = Index::with_inner_fallbacks(&prefix, router);
         let group = group.clone();
-        Ok(Self { number, group, prefix, index, has_fallback, inner_fallbacks, generation })
+        Ok(Self {
+            number,
+            group,
+            prefix,
+            index,
+            has_fallback,
+            inner_fallbacks,
+            generation,
+            is_reserved: false,
+        })
     }
 
     /// Returns the length of the prefix under which this entry gets a path without a route, and
