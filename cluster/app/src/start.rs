@@ -17,6 +17,10 @@ use crate::own_module::OwnModule;
 use crate::process::{Process, Running};
 use crate::settings::{Place, Settings};
 
+/// The default time for a load balancer to notice that a node of a cluster is unready, as for a pod.
+#[cfg(feature = "http")]
+const CLUSTER_SHUTDOWN_DELAY: std::time::Duration = std::time::Duration::from_secs(5);
+
 impl AppBuilder {
     /// Starts the application, and returns when it is ready. From now on, a signal ends it: see [`App::run`].
     ///
@@ -253,6 +257,8 @@ fn runtime_of(app: &App) -> RuntimeBuilder {
         if settings.place != Place::Process {
             // The default depends on the environment.
             runtime = runtime.http_shutdown_delay(std::time::Duration::ZERO);
+        } else if settings.deployment == crate::settings::Deployment::Cluster {
+            runtime = runtime.http_shutdown_delay(CLUSTER_SHUTDOWN_DELAY);
         }
         #[cfg(feature = "telemetry")]
         if log::has_collector(settings) || matches!(settings.place, Place::Isolated(_)) {
