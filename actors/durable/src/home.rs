@@ -49,6 +49,9 @@ pub trait Cluster: Send + Sync + 'static {
     /// [`host`](Self::host) may follow again.
     fn unhost(&self, kind: &'static str, until: Instant) -> BoxFuture<'_, Vec<String>>;
 
+    /// Returns whether another node holds a shard of a kind, as far as this node knows.
+    fn has_other_holder(&self, kind: &str) -> bool;
+
     /// Returns the shards of a kind that this node has by the cluster's newest decisions. Waits while it cannot learn those.
     fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>>;
 

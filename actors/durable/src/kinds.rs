@@ -1,6 +1,7 @@
 //! The kinds that run on a node, and their start.
 
 mod owned;
+mod standby;
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use parking_lot::Mutex;
 use umbel_actors::{Shutdown, Strategy, Supervisor, SupervisorRef};
 
 pub use self::owned::OwnedKind;
+use self::standby::Standby;
 use crate::durable::Durable;
 use crate::home::StartError;
 use crate::host::Host;
@@ -51,8 +53,8 @@ struct Running {
     tree: SupervisorRef,
     /// True if an [`OwnedKind`] has started it.
     is_owned: bool,
-    /// True once the cluster has accepted such a kind.
-    is_hosted: bool,
+    /// Set once the cluster has accepted such a kind.
+    standby: Option<Standby>,
     /// True once ignored options were logged.
     has_warned: bool,
 }
@@ -142,7 +144,7 @@ impl Kinds {
             options,
             tree,
             is_owned: false,
-            is_hosted: false,
+            standby: None,
             has_warned: false,
         })
     }
@@ -178,6 +180,12 @@ impl Kind {
 }
 
 impl Running {
+    async fn stop_standby(&mut self) {
+        if let Some(standby) = self.standby.take() {
+            standby.stop().await;
+        }
+    }
+
     /// Returns the options in force, unless the tree has ended.
     fn options(&self) -> Option<Arc<Options>> {
         self.options.upgrade().map(|it| it.lock().clone())

@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
+use super::standby::Standby;
 use super::{Kind, Kinds, Running, SAME_NAME, Slot};
 use crate::home::StartError;
 use crate::host::CANCELLED;
@@ -50,14 +51,18 @@ impl OwnedKind {
                 running
             }
             _ => {
+                if let Some(ended) = &mut *slot {
+                    ended.stop_standby().await;
+                }
                 self.inbox.suspend(Suspension::Owner);
                 let running = self.kinds.start_worker(self.kind, self.options.clone()).await?;
                 slot.insert(Running { is_owned: true, ..running })
             }
         };
-        if !running.is_hosted {
+        if running.standby.is_none() {
             self.kinds.host(self.kind, running.failover).await?;
-            running.is_hosted = true;
+            let (shared, tree) = (self.kinds.shared.clone(), running.tree.clone());
+            running.standby = Some(Standby::new(shared, self.kind.name, running.failover, tree));
         }
         Ok(())
     }
@@ -70,6 +75,9 @@ impl OwnedKind {
         {
             *options.lock() = self.options.clone();
             self.inbox.resume(Suspension::Owner);
+            if let Some(standby) = slot.as_ref().and_then(|it| it.standby.as_ref()) {
+                standby.set_up();
+            }
         }
     }
 
@@ -79,10 +87,15 @@ impl OwnedKind {
     }
 
     /// Starts no further stored work, and waits for the running jobs and their commits.
+    ///
+    /// If the pause lasts, other nodes take the shards until [`serve`](Self::serve).
     pub async fn pause(&self) {
         let slot = self.slot.lock().await;
         if slot.as_ref().is_some_and(|it| self.controls(it)) {
             self.inbox.suspend(Suspension::Owner);
+            if let Some(standby) = slot.as_ref().and_then(|it| it.standby.as_ref()) {
+                standby.set_down(self.options.turn_within);
+            }
             drop(slot);
             self.inbox.jobs_ended().await;
         }
@@ -96,11 +109,12 @@ impl OwnedKind {
         }
         self.inbox.suspend(Suspension::Owner);
         // The hooks of other modules may still call the actors. The system then stops them.
-        let Some(running) = slot.take_if(|_| !self.kinds.shared.system.is_ending()) else {
+        let Some(mut running) = slot.take_if(|_| !self.kinds.shared.system.is_ending()) else {
             return Vec::new();
         };
         let this = self.clone();
         let stopping = tokio::spawn(async move {
+            running.stop_standby().await;
             let losses = this.release(until).await;
             running.tree.stop().await;
             this.kinds.shared.keep_answers.lock().remove(this.kind.name);

@@ -195,6 +195,11 @@ impl Cluster for Nodes {
         })
     }
 
+    fn has_other_holder(&self, kind: &str) -> bool {
+        let (shards, own) = (self.known.lock().kinds.get(kind).cloned(), self.owned.node().id());
+        shards.is_some_and(|it| it.holders().iter().flatten().any(|holder| holder.node != own))
+    }
+
     fn compare_store(&self, kind: &'static str, store: Arc<dyn Store>) {
         self.known.lock().comparisons.entry(kind).or_insert_with(|| {
             let new = Arc::new(Comparison::new(self.owned.clone(), store, kind, name(kind)));
