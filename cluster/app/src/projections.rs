@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
@@ -21,6 +22,9 @@ use umbel_modules::Registration;
 use umbel_services::Failure;
 
 use crate::app::App;
+
+/// The pause after a reader could not be prepared.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The function of a projection, as for [`SqlStore::follow`].
 ///
@@ -61,7 +65,7 @@ where
 
 /// The function of a projection, with its work outside the transactions.
 pub(crate) trait Reader: Apply {
-    /// Runs at each start of the module.
+    /// Runs before the first step, each time the module begins to serve. So a failed load stores nothing.
     fn prepare(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async { Ok(()) })
     }
@@ -77,7 +81,6 @@ struct Plain<P>(P);
 
 /// A projection of one instance of a module. Two instances may run together, as two nodes may.
 struct Owned {
-    prepared: tokio::sync::OnceCell<()>,
     system: System,
     store: SqlStore,
     kind: &'static str,
@@ -114,7 +117,6 @@ pub(crate) fn add(
     let app = App::of(module)?;
     app.require_database()?;
     let owned = Arc::new(Owned {
-        prepared: Default::default(),
         system: module.system().clone(),
         store: app.store().clone(),
         kind,
@@ -146,7 +148,7 @@ impl Owned {
 
     fn spawn(&self) -> Task {
         let (running, stopped) = oneshot::channel();
-        let following = follow(self.follower(), self.reader.clone(), stopped);
+        let following = follow(self.name.clone(), self.follower(), self.reader.clone(), stopped);
         let failure = self.failure.clone();
         let task = tokio::spawn(async move {
             if let Err(why) = following.await {
@@ -159,11 +161,24 @@ impl Owned {
 }
 
 async fn follow(
+    name: String,
     follower: Result<Follower, ProjectError>,
     reader: Arc<dyn Reader>,
     mut stopped: oneshot::Receiver<()>,
 ) -> Result<(), ProjectError> {
     let mut follower = follower?;
+    let mut has_warned = false;
+    while let Err(why) = reader.prepare().await {
+        if matches!(why, StoreError::Malformed(_)) {
+            return Err(why.into());
+        }
+        if !std::mem::replace(&mut has_warned, true) {
+            tracing::warn!(target: "umbel", name, %why, "a projection waits for the database");
+        }
+        if timeout(RETRY_AFTER, &mut stopped).await.is_ok() {
+            return Ok(());
+        }
+    }
     loop {
         let pause = follower.step().await?;
         reader.after_step().await;
@@ -183,8 +198,6 @@ impl Part for Owned {
             if self.failure.send_replace(None).is_some() {
                 *self.task.lock() = None;
             }
-            // Only once, so that a module can restart while the database is away.
-            self.prepared.get_or_try_init(|| self.reader.prepare()).await?;
             Ok(())
         })
     }

@@ -32,6 +32,8 @@ pub(super) struct Relay {
     app: App,
     topic: Topic,
     subscription: Subscription,
+    /// The time from which a new subscriber gets events, however long its start takes.
+    since: Duration,
     /// The shards that the last page has given mail.
     shards: Mutex<BTreeSet<u8>>,
     next_sweep: Mutex<Instant>,
@@ -40,7 +42,8 @@ pub(super) struct Relay {
 impl Relay {
     pub(super) fn new(app: App, topic: Topic, subscription: Subscription) -> Self {
         let next_sweep = Mutex::new(Instant::now());
-        Self { app, topic, subscription, shards: Mutex::default(), next_sweep }
+        let since = app.system().clock().now().saturating_sub(FIRST_AGE_MAX);
+        Self { app, topic, subscription, since, shards: Mutex::default(), next_sweep }
     }
 
     fn now(&self) -> Duration {
@@ -84,7 +87,7 @@ impl Apply for Relay {
 impl Reader for Relay {
     fn prepare(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
-            let skipped = self.subscription.begin(self.now().saturating_sub(FIRST_AGE_MAX)).await?;
+            let skipped = self.subscription.begin(self.since).await?;
             if skipped > 0 {
                 let kind = self.subscription.kind;
                 tracing::warn!(target: "umbel", kind, skipped, "a new subscriber skips the older events of its topic");

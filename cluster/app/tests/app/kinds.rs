@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use umbel::App;
-use umbel::app::Register;
+use umbel::app::{Register, StoredEvent};
+use umbel::database::sqlx;
 use umbel::durable::{self, Options, Turn};
 use umbel::modules::{
     ConfigFormat, Dependents, Failure, Module, ModuleContext, Registration, RuntimeConfig,
@@ -91,6 +93,67 @@ impl Module for Billing {
             _ => Ok(()),
         }
     }
+}
+
+/// An optional `Billing` that is down while the flag is set.
+#[derive(Clone)]
+struct Fragile(Charges, watch::Sender<bool>);
+
+#[derive(Serialize, Deserialize)]
+struct Placed;
+
+impl StoredEvent for Placed {
+    const TOPIC: &str = "placed";
+}
+
+impl Module for Fragile {
+    fn name(&self) -> &str {
+        "billing"
+    }
+
+    fn is_optional(&self) -> bool {
+        true
+    }
+
+    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        let is_down = self.1.clone();
+        module.on_stored_event(|_: Placed, _| async { Ok(()) }).task("line", move |context| {
+            let mut is_down = is_down.subscribe();
+            async move {
+                tokio::select! {
+                    biased;
+                    () = context.retiring() => Ok(()),
+                    _ = is_down.wait_for(|it| *it) => Err(Failure::new("the line is down")),
+                }
+            }
+        });
+        Billing(self.0.clone()).on_register(module)
+    }
+
+    async fn on_startup(&self, _: &ModuleContext) -> Result<(), Failure> {
+        if *self.1.borrow() { Err(Failure::new("the line is down")) } else { Ok(()) }
+    }
+}
+
+impl Fragile {
+    async fn start(self, folder: &Path, bank: &str) -> App {
+        let builder = App::builder("shop").module(move || self.clone());
+        builder.config(config("development", bank)).isolated(folder).start().await.unwrap()
+    }
+}
+
+/// Waits until exactly the nodes with these banks answer calls.
+async fn until_banks(app: &App, expected: &[&str]) {
+    until(PATIENCE, &format!("answers of {expected:?}"), async || {
+        let mut banks = BTreeSet::new();
+        for key in 0..30 {
+            banks.insert(
+                app.get::<Subscription>(key.to_string()).bank().within(PATIENCE).await.unwrap(),
+            );
+        }
+        banks.iter().eq(expected)
+    })
+    .await;
 }
 
 fn config(mode: &str, bank: &str) -> RuntimeConfig {
@@ -200,4 +263,45 @@ async fn a_job_that_a_shutdown_cancels_is_in_its_report() {
     charged(&charges, 1).await;
     let report = app.shutdown(Duration::from_secs(2)).await;
     assert!(report.failed.iter().any(|it| it.contains("durable/Subscription")), "{report}");
+}
+
+#[tokio::test]
+async fn a_module_that_stays_down_holds_shards_only_if_no_other_node_does() {
+    let (folder, charges) = (tempfile::tempdir().unwrap(), Charges::default());
+    let is_down = watch::Sender::new(false);
+    let first = Fragile(charges.clone(), is_down.clone()).start(folder.path(), "first").await;
+    let second = start(folder.path(), config("development", "second"), &charges).await;
+    until_banks(&first, &["first", "second"]).await;
+    is_down.send_replace(true);
+    until_banks(&first, &["second"]).await;
+    for key in 0..30 {
+        first.get::<Subscription>(key.to_string()).charge().tell().await.unwrap();
+    }
+    assert!(charged(&charges, 30).await.iter().all(|it| it.1 == "second"));
+
+    second.runtime().unload("billing", Dependents::Refuse).await.unwrap();
+    until_banks(&first, &["first"]).await;
+    second.runtime().load_known("billing").await.unwrap();
+    until_banks(&first, &["second"]).await;
+
+    is_down.send_replace(false);
+    until_banks(&first, &["first", "second"]).await;
+    stop(second).await;
+    first.get::<Subscription>("ada").charge().tell().await.unwrap();
+    assert_eq!(charged(&charges, 1).await, [("ada".into(), "first".into())]);
+    stop(first).await;
+}
+
+#[tokio::test]
+async fn a_module_is_subscribed_only_after_a_load_has_succeeded() {
+    let (folder, is_down) = (tempfile::tempdir().unwrap(), watch::Sender::new(true));
+    let app = Fragile(Charges::default(), is_down.clone()).start(folder.path(), "old").await;
+    let is_subscribed = async || {
+        let cursors = sqlx::query("SELECT name FROM umbel_cursor");
+        cursors.fetch_optional(app.database().pool()).await.unwrap().is_some()
+    };
+    assert!(!is_subscribed().await);
+    is_down.send_replace(false);
+    until(PATIENCE, "the cursor", is_subscribed).await;
+    stop(app).await;
 }

@@ -476,3 +476,25 @@ async fn equal_events_without_a_key_are_handled_at_the_same_time() {
     until_done(&app, "together", [7; 8]).await;
     stop(app).await;
 }
+
+#[tokio::test]
+async fn a_subscriber_keeps_a_concurrency_that_equals_the_default_of_durable_actors() {
+    let wide = module("wide", |it| {
+        let barrier = Arc::new(tokio::sync::Barrier::new(33));
+        let options = Options::new().concurrency(1024).turn_within(2 * PATIENCE);
+        it.on_stored_event_with(options, move |placed, delivery| {
+            let barrier = barrier.clone();
+            async move {
+                if delivery.attempt() == 1 {
+                    barrier.wait().await;
+                }
+                note(placed, delivery).await
+            }
+        });
+    });
+    let site = Site::new(None);
+    let app = site.start(&[wide]).await;
+    publish(&app, 0..33).await;
+    until_done(&app, "wide", 0..33).await;
+    stop(app).await;
+}
