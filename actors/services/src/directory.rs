@@ -29,6 +29,12 @@ pub trait Directory: Send + Sync + 'static {
 
     /// Removes an instance that runs here, so that it gets no more requests.
     fn deregister(&self, view: ServiceView) -> BoxFuture<'_, ()>;
+
+    /// Asks other nodes to prefer other instances to this one. Returns whether there are any.
+    #[doc(hidden)]
+    fn mark_as_leaving(&self, _view: ServiceView) -> BoxFuture<'_, bool> {
+        Box::pin(async { false })
+    }
 }
 
 impl<D: Directory + ?Sized> Directory for Arc<D> {
@@ -42,6 +48,10 @@ impl<D: Directory + ?Sized> Directory for Arc<D> {
 
     fn deregister(&self, view: ServiceView) -> BoxFuture<'_, ()> {
         (**self).deregister(view)
+    }
+
+    fn mark_as_leaving(&self, view: ServiceView) -> BoxFuture<'_, bool> {
+        (**self).mark_as_leaving(view)
     }
 }
 

@@ -224,6 +224,14 @@ impl ServiceView {
         self.shared.health_changes()
     }
 
+    /// Sets the condition for accepting a call of another node, unless there is one already.
+    pub(crate) fn admit_other_nodes_if(
+        &self,
+        condition: impl Fn() -> bool + Send + Sync + 'static,
+    ) {
+        self.shared.admits_other_nodes.get_or_init(|| Box::new(condition));
+    }
+
     /// Returns whether the caller is a method of this service. It must not wait until the service has
     /// stopped.
     #[doc(hidden)]

@@ -251,6 +251,22 @@ impl ServiceManager {
         self.inner.handles.directory().deregister(view.clone()).await;
     }
 
+    /// Asks other nodes to prefer other instances to this one. Returns whether there are any.
+    #[doc(hidden)]
+    pub async fn mark_as_leaving(&self, view: &ServiceView) -> bool {
+        self.inner.handles.directory().mark_as_leaving(view.clone()).await
+    }
+
+    /// Makes an instance refuse the calls of other nodes for good, except while this manager waits
+    /// for another node, which may have to call back.
+    #[doc(hidden)]
+    pub fn close_to_other_nodes(&self, view: &ServiceView) {
+        let handles = Arc::downgrade(&self.inner.handles);
+        view.admit_other_nodes_if(move || {
+            handles.upgrade().is_some_and(|it| it.awaits_other_node())
+        });
+    }
+
     /// Waits until an instance is available to callers. Returns `false` if that takes longer than
     /// `within`.
     pub async fn until_handed_out(&self, view: &ServiceView, within: Duration) -> bool {

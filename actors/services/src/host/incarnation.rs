@@ -111,6 +111,12 @@ impl<S: Service> Incarnation<S> {
                 }
             },
         };
+        let service = || self.shared.name.to_string();
+        let is_remote = payload.encoded_bytes() > 0;
+        if is_remote && self.shared.admits_other_nodes.get().is_some_and(|admits| !admits()) {
+            self.forget(is_repeatable, id);
+            return self.refuse(reply, CallError::Stopped { service: service() });
+        }
         let remaining = deadline.saturating_duration_since(now);
         let is_in_time = self.queue.with_lengths(is_reentrant, |waiting| {
             self.wait_estimate.lock().is_in_time(index, waiting, options.workers, remaining)
@@ -133,7 +139,6 @@ impl<S: Service> Incarnation<S> {
         };
         let expires = deadline.min(now.checked_add(options.queue_wait).unwrap_or(deadline));
         let job = Job::new((context, payload, callers), reply, is_repeatable, self.shared.clone());
-        let service = || self.shared.name.to_string();
         let ticket = Ticket { method: index, is_reentrant, deadline: expires, bytes };
         let removed = match self.queue.push(now, ticket, job) {
             Pushed::Waits(removed) => removed,

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -18,6 +18,8 @@ use crate::figures::{Figures, Tally};
 pub(crate) struct Shared {
     pub(crate) name: Arc<str>,
     pub(crate) options: HostOptions,
+    /// The condition for accepting a call of another node. Set only at a shutdown.
+    pub(crate) admits_other_nodes: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     epoch: (Duration, Instant),
     tally: Mutex<Tally>,
     is_healthy: AtomicBool,
@@ -35,6 +37,7 @@ impl Shared {
         Self {
             name,
             options,
+            admits_other_nodes: OnceLock::new(),
             epoch,
             tally: Mutex::new(Tally::new()),
             is_healthy: AtomicBool::new(false),

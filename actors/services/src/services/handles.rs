@@ -203,6 +203,14 @@ impl Handles {
         timeout(within, waiting).await.ok()
     }
 
+    /// Returns whether a call to a listed instance on another node is in flight.
+    pub(crate) fn awaits_other_node(&self) -> bool {
+        let is_awaited = |it: &Target| {
+            it.instance.node.is_some() && it.standing.in_flight.load(Ordering::Relaxed) > 0
+        };
+        self.followed.lock().values().any(|it| it.state.lock().targets.iter().any(is_awaited))
+    }
+
     /// Drops services that have not been called for `idle`.
     fn drop_idle(&self, idle: Duration) {
         let now = Instant::now();

@@ -58,6 +58,9 @@ pub const SERVICE_TAG: &str = "umbel.service";
 /// key.
 const PLACE: &str = "umbel.place";
 
+/// The metadata key of an instance that shuts down. Other nodes call it only if there is no other.
+const LEAVING: &str = "umbel.leaving";
+
 /// The directory of the services on all linked nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct ClusterDirectory {
@@ -102,6 +105,25 @@ impl Directory for ClusterDirectory {
     fn deregister(&self, view: ServiceView) -> BoxFuture<'_, ()> {
         Box::pin(async move { self.node.unregister(view.name(), view.address()).await })
     }
+
+    fn mark_as_leaving(&self, view: ServiceView) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let all = self.follow(view.name()).instances();
+            let Some(own) = all.iter().find(|it| it.address == *view.address()) else {
+                return false;
+            };
+            let place = format!("{:016x}", own.place);
+            let offer = Offer {
+                tags: [SERVICE_TAG.to_owned()].into(),
+                metadata: [(PLACE.to_owned(), place), (LEAVING.to_owned(), "1".to_owned())].into(),
+                // A new check would hide the instance from its own node until it has passed.
+                check: HealthCheck::None,
+                ..Offer::default()
+            };
+            self.node.register_with(view.name(), view.address(), offer).await.is_ok()
+                && all.len() > 1
+        })
+    }
 }
 
 /// The instances of one service, as the registry reports them.
@@ -117,7 +139,7 @@ impl Follow for Followed {
             self.listed = None;
         }
         let Self { discovery, listed } = self;
-        listed.get_or_insert_with(|| discovery.instances().iter().map(instance).collect()).clone()
+        listed.get_or_insert_with(|| preferred(discovery.instances())).clone()
     }
 
     fn changed(&mut self) -> BoxFuture<'_, ()> {
@@ -126,6 +148,14 @@ impl Follow for Followed {
             self.listed = None;
         })
     }
+}
+
+/// Leaves out the instances that shut down on other nodes, unless there are no others.
+fn preferred(all: &[umbel_cluster::Instance<ServiceMessage>]) -> Arc<[Instance]> {
+    let staying =
+        all.iter().filter(|it| it.address.node().is_none() || !it.metadata.contains_key(LEAVING));
+    let staying: Arc<[Instance]> = staying.map(instance).collect();
+    if staying.is_empty() { all.iter().map(instance).collect() } else { staying }
 }
 
 fn instance(found: &umbel_cluster::Instance<ServiceMessage>) -> Instance {
