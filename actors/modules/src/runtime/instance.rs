@@ -322,6 +322,10 @@ impl Instance {
         Ok(())
     }
 
+    pub(super) fn has_handlers(&self) -> bool {
+        !self.subscriptions.is_empty()
+    }
+
     /// Lets its handlers take the module's events from now on.
     pub(super) fn take_events(&self) {
         self.intake.send_replace(Intake::All);
@@ -331,9 +335,9 @@ impl Instance {
     /// `false` if that took longer than `until`.
     pub(super) async fn finish_events(&self, until: Instant) -> bool {
         self.intake.send_replace(Intake::Drain);
-        // An instance that is not running has no handlers.
+        // An instance that is not running has no handlers. Its inboxes report what is left in them.
         if !self.is_up() {
-            return self.subscriptions.is_empty();
+            return true;
         }
         // Its handlers may still wait for the previous instance, which is processing an event.
         timeout_at(until, join_all(self.subscriptions.values().map(SharedSubscription::ended)))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::__private::after;
 use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 
@@ -17,6 +17,9 @@ const FINAL_STOP_WITHIN: Duration = Duration::from_secs(5);
 
 /// The time after a runtime's shutdown at which stored work goes on, unless the system ends too.
 const RESUME_AFTER: Duration = Duration::from_secs(1);
+
+/// The time that other nodes get to switch to other replicas, before their calls are refused.
+const SWITCH_TAKES: Duration = Duration::from_millis(100);
 
 impl Staged for Shared {
     fn stages(&self) -> &'static [Stage] {
@@ -105,8 +108,11 @@ impl Shared {
             let Some(deadline) = *stopping.borrow_and_update() else { return };
             let work = async {
                 match stage {
-                    Stage::Requests => self.finish_requests(deadline.work).await,
-                    Stage::Work => drop(timeout_at(deadline.work, self.until_idle(deadline)).await),
+                    Stage::Requests => {
+                        self.pause_stored_work_before(deadline.work);
+                        self.finish_requests(deadline.work).await;
+                    }
+                    Stage::Work => self.finish_work(deadline).await,
                     _ => self.stop_modules(deadline).await,
                 }
             };
@@ -135,12 +141,64 @@ impl Shared {
         }
     }
 
+    /// Takes no more stored work from halfway to `until`, so that running jobs can finish even if a
+    /// stream or a task uses up all the time. That may be one of a server outside this runtime.
+    fn pause_stored_work_before(&self, until: Instant) {
+        let (system, mut ended) = (self.resources.system.clone(), self.ended.subscribe());
+        let pause = async move {
+            sleep(until.saturating_duration_since(Instant::now()) / 2).await;
+            // Only the regular run of the stage cuts jobs off, and reports them.
+            system.run_stage(Stage::StoredWork, Deadline::after(Duration::MAX)).await
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = ended.wait_for(Option::is_some) => {}
+                _ = timeout_at(until, pause) => {}
+            }
+        });
+    }
+
+    /// Finishes calls and events. They get a moment even if earlier stages have used up their time.
+    async fn finish_work(&self, Deadline { work, hooks, .. }: Deadline) {
+        let until = work.max(after(hooks.saturating_duration_since(Instant::now()) / 10));
+        self.resources.bus.stop_receiving();
+        self.close_to_other_nodes(until).await;
+        let _ = timeout_at(until, self.until_idle(until)).await;
+    }
+
+    /// Ends the calls of other nodes, which would publish events for handlers that have stopped.
+    async fn close_to_other_nodes(&self, until: Instant) {
+        let instances = self.table.instances();
+        if !instances.iter().any(|it| it.has_handlers()) {
+            return;
+        }
+        let mut marks = Vec::new();
+        for instance in &instances {
+            for view in &instance.views {
+                marks.push(instance.context.services().mark_as_leaving(view));
+            }
+        }
+        let switch = async {
+            if join_all(marks).await.contains(&true) {
+                sleep(SWITCH_TAKES).await;
+            }
+            // Running work may wait for an actor on another node that calls back.
+            self.until_idle(until).await;
+        };
+        let _ = timeout(until.saturating_duration_since(Instant::now()) / 4, switch).await;
+        for instance in &instances {
+            for view in &instance.views {
+                instance.context.services().close_to_other_nodes(view);
+            }
+        }
+    }
+
     /// Waits until no module has a call or an event, so that none needs a module that has stopped.
-    async fn until_idle(&self, deadline: Deadline) {
+    async fn until_idle(&self, until: Instant) {
         let (bus, instances) = (&self.resources.bus, self.table.instances());
-        bus.stop_receiving();
         // Other nodes and timers may never stop calling.
-        let calls_end = after(deadline.work.saturating_duration_since(Instant::now()) / 4);
+        let calls_end = after(until.saturating_duration_since(Instant::now()) / 4);
         loop {
             let left = calls_end.saturating_duration_since(Instant::now());
             let mut calls = Vec::new();

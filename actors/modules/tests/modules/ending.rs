@@ -1,10 +1,13 @@
 //! The order in which modules end, alone and with their system.
 
 use std::future::pending;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message};
 use umbel_modules::{Ended, Event, Failure, Module, ModuleContext, Registration, Runtime};
 use umbel_testkit::modules::{Log, Placed, until};
@@ -134,6 +137,34 @@ async fn a_task_can_shut_its_own_system_down() {
     .await;
     let report = runtime.system().final_report().await;
     assert!(report.is_clean(), "{report}");
+}
+
+/// Stored work that ends 3 s after it was first told to.
+#[derive(Default)]
+struct Jobs(OnceLock<Instant>);
+
+impl Staged for Jobs {
+    fn stages(&self) -> &'static [Stage] {
+        &[Stage::StoredWork]
+    }
+
+    fn stop(self: Arc<Self>, _: Stage, deadline: Deadline) -> BoxFuture<'static, Vec<String>> {
+        Box::pin(async move {
+            let end = *self.0.get_or_init(Instant::now) + Duration::from_secs(3);
+            let ended = timeout_at(deadline.work, sleep_until(end)).await;
+            Vec::from_iter(ended.err().map(|_| "jobs".to_owned()))
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_does_not_end_leaves_time_for_jobs() {
+    let runtime = shop(&Log::default(), |module, _| _ = module.task("settle", |_| pending())).await;
+    let jobs = Arc::new(Jobs::default());
+    runtime.system().add_staged(Arc::<Jobs>::downgrade(&jobs));
+    sleep(WITHIN).await;
+    let report = runtime.system().shutdown(WITHIN).await;
+    assert!(matches!(&report.failed[..], [only] if only.contains("settle")), "{report}");
 }
 
 struct Sleeper;

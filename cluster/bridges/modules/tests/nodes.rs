@@ -5,13 +5,17 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use umbel_cluster::Node;
+use tokio::time::sleep;
+use umbel_cluster::transport::MemoryNetwork;
+use umbel_cluster::{Identity, Node};
 use umbel_cluster_modules::{ClusterEvents, OnNode};
 use umbel_modules::{
-    Change, Dependents, Event, EventBus, EventOptions, Failure, Module, ModuleState, Registration,
-    Runtime, RuntimeBuilder,
+    Change, Dependents, Event, EventBus, EventOptions, Failure, Module, ModuleContext, ModuleState,
+    Registration, Runtime, RuntimeBuilder,
 };
-use umbel_services::{CallError, CallOptions, Executed};
+use umbel_services::{
+    CallContext, CallError, CallOptions, Executed, Handle, Methods, Service, ServiceHost,
+};
 use umbel_testkit::cluster::Cluster;
 use umbel_testkit::modules::{Ask, AskOther, Log, Placed, TestModule, until};
 
@@ -222,4 +226,116 @@ fn a_subscription_that_outlives_its_node_does_not_block_the_thread() {
         });
     });
     assert_eq!(is_done.recv_timeout(SOON), Ok(true));
+}
+
+/// A service that publishes an event for each call.
+struct Placing(ModuleContext);
+
+impl Service for Placing {
+    fn methods(methods: Methods<Self>) -> Methods<Self> {
+        methods.on::<Ask>()
+    }
+}
+
+impl Handle<Ask> for Placing {
+    async fn handle(&self, _: Ask, _: &CallContext) -> Result<(String, u64), Failure> {
+        self.0.events().publish(Placed { order: 1 }).await?;
+        Ok(Default::default())
+    }
+}
+
+struct Orders;
+
+impl Module for Orders {
+    fn name(&self) -> &str {
+        "orders"
+    }
+
+    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        let context = module.context().clone();
+        module.service(ServiceHost::new("orders", move || Placing(context.clone())));
+        module.service(ServiceHost::new("stock", || Stock));
+        Ok(())
+    }
+}
+
+struct Stock;
+
+impl Service for Stock {
+    fn methods(methods: Methods<Self>) -> Methods<Self> {
+        methods.on::<Ask>()
+    }
+}
+
+impl Handle<Ask> for Stock {
+    async fn handle(&self, _: Ask, _: &CallContext) -> Result<(String, u64), Failure> {
+        Ok(Default::default())
+    }
+}
+
+/// Handles orders. Its slow last hook calls `stock`, directly and through another node.
+struct Mail;
+
+impl Module for Mail {
+    fn name(&self) -> &str {
+        "mail"
+    }
+
+    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+        module.on_event(|_: Placed, _| async { Ok(()) });
+        Ok(())
+    }
+
+    async fn on_shutdown(&self, context: &ModuleContext) -> Result<(), Failure> {
+        sleep(Duration::from_secs(1)).await;
+        context.services().call("stock", Ask).await?;
+        context.services().call("front", AskOther("stock".into())).await?;
+        Ok(())
+    }
+}
+
+/// Shuts `orders` and `mail` down while another node calls. Returns the number of failed calls.
+async fn shut_down_under_calls(has_replica: bool) -> usize {
+    let network = MemoryNetwork::new();
+    let node = |name: &'static str| {
+        let identity = Identity::new("shop".parse().unwrap(), name.parse().unwrap());
+        let node = Node::builder().transport(network.transport(identity)).listen(name);
+        async move { node.join((name != "a").then_some("a")).start().await.unwrap() }
+    };
+    let (a, b, c) = (node("a").await, node("b").await, node("c").await);
+    let on = |node| Runtime::builder("shop").node(node);
+    let _leaving = on(&a).module(|| Orders).module(|| Mail).start().await.unwrap();
+    let front = on(&b).module(part("front", &[], &Log::default())).start().await.unwrap();
+    let other = if has_replica { on(&c).module(|| Orders) } else { on(&c) };
+    let _other = other.start().await.unwrap();
+    sleep(SOON).await;
+    let (orders, mut failed) = (front.services().service("orders"), 0);
+    let calling = async {
+        loop {
+            sleep(Duration::from_millis(70)).await;
+            if let Err(why) = orders.call_with(CallOptions::new().retries(0), Ask).await {
+                assert_eq!(why.executed(), Executed::No, "{why}");
+                failed += 1;
+            }
+        }
+    };
+    let leaving = async {
+        sleep(Duration::from_secs(1)).await;
+        a.leave(SOON).await
+    };
+    tokio::select! {
+        () = calling => {}
+        report = leaving => assert!(report.is_clean(), "{report}"),
+    }
+    failed
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_a_shutdown_other_nodes_call_another_replica_and_no_event_is_lost() {
+    assert_eq!(shut_down_under_calls(true).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_a_shutdown_the_only_replica_refuses_new_calls_but_serves_those_of_its_own_node() {
+    assert!(shut_down_under_calls(false).await > 0);
 }
