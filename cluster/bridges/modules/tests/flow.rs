@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use umbel_actors::{Overflow, System, TraceContext, Traces};
+use umbel_actors::{Message, Overflow, System, TraceContext, Traces};
 use umbel_cluster::transport::MemoryNetwork;
 use umbel_cluster::{Identity, Node, NodeBuilder};
 use umbel_cluster_modules::OnNode;
@@ -361,6 +361,70 @@ async fn an_optional_module_that_is_down_makes_no_publisher_wait() {
     burst::<0>(&empty(&a).await, 100).await;
     sleep(Duration::from_secs(1)).await;
     assert_eq!(running.modules()[0].events_lost, 200 - 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_module_that_is_down_makes_a_shutdown_unclean_only_with_queued_events() {
+    for queued in [1, 0] {
+        let (counter, mut starts) = watch::channel(0);
+        let running = Runtime::builder("shop").module(move || Down(counter.clone()));
+        let running = running.start().await.unwrap();
+        timeout(SOON, starts.wait_for(|starts| *starts > 2)).await.unwrap().unwrap();
+        burst::<0>(&running, queued).await;
+        let report = running.system().shutdown(SOON).await;
+        assert_eq!(report.is_clean(), queued == 0, "{report}");
+    }
+}
+
+/// The messages of flow control, for a node that answers as a test wants.
+#[derive(Clone, Message, Serialize, Deserialize)]
+#[message(remote, name = "umbel.EventRoom.1")]
+enum Signal {
+    Question(u64, Question),
+    Answer(u64, Answer),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Question {
+    from: String,
+    topic: String,
+    blocked: Option<Vec<String>>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Answer {
+    room: Room,
+    is_dropping: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Room {
+    For(u64),
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_node_stalls_publishers_only_once_and_only_if_its_queue_may_overflow() {
+    for room in [u64::MAX, 8] {
+        let [a, b] = nodes().await;
+        let publisher = empty(&a).await;
+        let topic = b.topic::<Occurrence>("zero").unwrap();
+        let _events = topic.subscribe_with(8, Overflow::DropOldest).unwrap();
+        let signals = |node| b.topic::<Signal>(&format!("umbel.event-room/{node}")).unwrap();
+        let mut questions = signals("b").subscribe().unwrap();
+        assert!(questions.wait_until_known(SOON).await);
+        tokio::join!(burst::<0>(&publisher, 500), async {
+            let Ok(Some(Signal::Question(id, _))) = timeout(SOON, questions.recv()).await else {
+                panic!("no question")
+            };
+            assert!(signals("a").wait_for_subscribers(1, SOON).await);
+            let answer = Answer { room: Room::For(room), is_dropping: false };
+            signals("a").publish(Signal::Answer(id, answer)).await.unwrap();
+        });
+        let more = timeout(PUBLISH_WITHIN / 4, burst::<0>(&publisher, 500)).await;
+        assert_eq!(more.is_err(), room == 8);
+        sleep(PUBLISH_WITHIN).await;
+        timeout(PUBLISH_WITHIN / 4, burst::<0>(&publisher, 2_000)).await.unwrap();
+    }
 }
 
 tokio::task_local! {

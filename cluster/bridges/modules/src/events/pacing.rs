@@ -4,6 +4,7 @@
 //! the room that the nodes last reported, its publisher then waits until it fits everywhere.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,20 +12,20 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::codec;
 use umbel_cluster::{ClusterTopic, Node, TopicError};
 use umbel_modules::{EventError, LocalEvents, Occurrence, PUBLISH_WITHIN};
 
-use super::exchange::{Exchange, Room, signals};
+use super::exchange::{Answer, Exchange, Room, signals};
 use super::queue::RESERVE;
 
 /// Maximum number of events between two questions. With [`PUBLISHERS_MAX`], it fits into the reserve
 /// of a handler that subscribes in between.
 const WINDOW_MAX: u64 = RESERVE as u64 / 2;
 
-/// The number of events before the first question.
+/// The number of events before the first question, and after one without an answer.
 const FIRST_WINDOW: u64 = 32;
 
 /// Maximum number of a topic's publishers that have sent their event and wait.
@@ -35,6 +36,9 @@ const WINDOWS_MAX: usize = 4096;
 
 /// The time that a publisher has at least to learn whether an event was lost.
 const WAIT_MIN: Duration = Duration::from_secs(1);
+
+/// The time without an answer after which a node counts as silent.
+const SILENT_AFTER: Duration = Duration::from_millis(250);
 
 /// The flow control of a node, which all its event buses share.
 pub(super) struct Pacing {
@@ -50,6 +54,35 @@ struct Window {
     /// The last event for which all nodes have room.
     allowed: AtomicU64,
     publishers: Semaphore,
+    peers: Mutex<BTreeMap<String, Arc<Peer>>>,
+}
+
+/// What the publishers of a topic know about one node.
+#[derive(Default)]
+struct Peer {
+    /// The last event for which it has reported room.
+    fits: AtomicU64,
+    /// The time since which it is silent, and the task that asks it until it answers.
+    silence: Mutex<Option<(Instant, AbortOnDropHandle<()>)>>,
+}
+
+impl Peer {
+    /// Records the answer to a question that followed the event `number`.
+    fn record(&self, number: u64, room: Room) {
+        match room {
+            Room::For(events) => self.fits.store(number.saturating_add(events), Ordering::Release),
+            Room::Full | Room::Circle => self.fits.store(0, Ordering::Release),
+        }
+        *self.silence.lock() = None;
+    }
+
+    /// Returns whether it is silent and not waited for: the event fits into its reserve, or
+    /// publishers have waited long enough.
+    fn is_skipped(&self, number: u64) -> bool {
+        let fits = number <= self.fits.load(Ordering::Acquire).saturating_add(WINDOW_MAX);
+        let silence = self.silence.lock();
+        silence.as_ref().is_some_and(|(since, _)| fits || since.elapsed() >= PUBLISH_WITHIN)
+    }
 }
 
 impl Pacing {
@@ -111,7 +144,15 @@ impl Pacing {
         }
         let until = until.max(Instant::now() + WAIT_MIN);
         let nodes = to.subscribed_nodes();
-        let waits = nodes.iter().map(|node| self.wait_for(node.as_str(), to.name(), until));
+        window.peers.lock().retain(|name, _| nodes.iter().any(|it| it.as_str() == name));
+        let waits = nodes.iter().map(|node| async move {
+            let (node, topic) = (node.as_str(), to.name());
+            let peer = window.peers.lock().entry(node.to_owned()).or_default().clone();
+            match timeout_at(until, self.first_answer(&peer, node, topic, number)).await {
+                Ok(Some(first)) => self.wait_for(node, topic, first, until).await,
+                _ => Ok(FIRST_WINDOW),
+            }
+        });
         let mut least = WINDOW_MAX;
         for room in join_all(waits).await {
             least = least.min(room?);
@@ -120,12 +161,48 @@ impl Pacing {
         Ok(())
     }
 
+    /// Asks a node after the event `number`. Returns `None` if it is not waited for.
+    async fn first_answer(
+        &self,
+        peer: &Arc<Peer>,
+        node: &str,
+        topic: &str,
+        number: u64,
+    ) -> Option<Answer> {
+        if peer.is_skipped(number) {
+            return None;
+        }
+        let asked = Instant::now();
+        let mut asking = pin!(self.exchange.ask(node, topic, None));
+        loop {
+            if let Ok(answer) = timeout(SILENT_AFTER, &mut asking).await {
+                return answer.inspect(|it| peer.record(number, it.room));
+            }
+            peer.silence.lock().get_or_insert_with(|| {
+                let (exchange, peer) = (self.exchange.clone(), Arc::downgrade(peer));
+                let (node, topic) = (node.to_owned(), topic.to_owned());
+                let task = tokio::spawn(async move {
+                    let answer = exchange.ask(&node, &topic, None).await;
+                    if let Some(peer) = peer.upgrade() {
+                        peer.record(number, answer.map_or(Room::Full, |it| it.room));
+                    }
+                });
+                (asked, AbortOnDropHandle::new(task))
+            });
+            if peer.is_skipped(number) {
+                return None;
+            }
+        }
+    }
+
     /// Waits for one node. Returns the number of events that may follow without a question.
-    async fn wait_for(&self, node: &str, topic: &str, until: Instant) -> Result<u64, EventError> {
-        let Ok(Some(first)) = timeout_at(until, self.exchange.ask(node, topic, None)).await else {
-            // A node that does not answer delays one publisher in each window, and not all.
-            return Ok(WINDOW_MAX);
-        };
+    async fn wait_for(
+        &self,
+        node: &str,
+        topic: &str,
+        first: Answer,
+        until: Instant,
+    ) -> Result<u64, EventError> {
         let room = match first.room {
             Room::Full => {
                 timeout_at(until, self.until_room(node, topic)).await.unwrap_or(Room::Full)
@@ -177,6 +254,7 @@ impl Pacing {
             sent: AtomicU64::new(0),
             allowed: AtomicU64::new(FIRST_WINDOW),
             publishers: Semaphore::new(PUBLISHERS_MAX),
+            peers: Mutex::default(),
         });
         windows.insert(topic.to_owned(), window.clone());
         window
