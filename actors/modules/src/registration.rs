@@ -154,6 +154,13 @@ impl Registration {
         self
     }
 
+    /// Adds a part that starts before the others, and stops after them.
+    #[doc(hidden)]
+    pub fn first_part(&mut self, part: Arc<dyn Part>) -> &mut Self {
+        self.part(part).parts.rotate_right(1);
+        self
+    }
+
     /// Offers a value to modules in the same process that require this one.
     pub fn offer<T: Send + Sync + 'static>(
         &mut self,

@@ -90,7 +90,8 @@ pub(crate) fn register(
 ) -> Result<(), Failure> {
     let context = module.context().clone();
     let modules = App::of(&context)?.state();
-    module.part(Arc::new(Definition {
+    // Other parts answer calls from their start, and may ask agents.
+    module.first_part(Arc::new(Definition {
         context,
         modules,
         configure: Box::new(configure),

@@ -349,3 +349,28 @@ async fn nodes_that_end_together_do_not_wait_for_the_agents_of_each_other() {
     }))
     .await;
 }
+
+/// Remembers whether it found an agent when it was made.
+struct Early(bool);
+
+#[umbel::actor(remote)]
+impl Early {
+    pub fn has_found(&self) -> bool {
+        self.0
+    }
+}
+
+#[tokio::test]
+async fn an_actor_that_is_registered_before_the_agents_finds_them_at_its_start() {
+    let folder = tempfile::tempdir().unwrap();
+    let app = App::builder("support").isolated(folder.path()).register(|module| {
+        let app = App::of(module.context())?;
+        module.singleton("early", move || Early(app.agent("desk", "0").is_ok()));
+        Support::default().on_register(module)
+    });
+    let config = RuntimeConfig::parse("cluster.lease = '30s'", ConfigFormat::Toml, []).unwrap();
+    let app = app.config(config).start().await.unwrap();
+    let early = EarlyRef::of(app.singleton("early").await.unwrap());
+    assert!(early.has_found().within(MINUTE).await.unwrap());
+    end(&app).await;
+}
