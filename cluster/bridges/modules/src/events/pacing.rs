@@ -57,7 +57,7 @@ struct Window {
     peers: Mutex<BTreeMap<String, Arc<Peer>>>,
 }
 
-/// What the publishers of a topic know about one node.
+/// The state of one node, as the publishers of a topic know it.
 #[derive(Default)]
 struct Peer {
     /// The last event for which it has reported room.
