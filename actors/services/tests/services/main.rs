@@ -13,7 +13,6 @@ mod promises;
 mod reentrant_calls;
 mod resources;
 mod restarts;
-mod shutdown;
 mod traces;
 
 use umbel_testkit::services::{self as support, guide, suite};

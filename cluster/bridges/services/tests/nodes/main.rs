@@ -1,6 +1,7 @@
 //! Tests of services on several nodes.
 
 mod reentrant_calls;
+mod shutdown;
 mod traces;
 
 use std::sync::Arc;
