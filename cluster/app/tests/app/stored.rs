@@ -456,20 +456,23 @@ async fn a_handler_runs_in_the_trace_of_its_publisher() {
     stop(app).await;
 }
 
+/// Subscribes a handler whose first attempts wait until `count` of them run.
+fn note_together(module: &mut Registration, options: Options, count: usize) {
+    let barrier = Arc::new(tokio::sync::Barrier::new(count));
+    module.on_stored_event_with(options, move |placed, delivery| {
+        let barrier = barrier.clone();
+        async move {
+            if delivery.attempt() == 1 {
+                barrier.wait().await;
+            }
+            note(placed, delivery).await
+        }
+    });
+}
+
 #[tokio::test]
 async fn equal_events_without_a_key_are_handled_at_the_same_time() {
-    let together = module("together", |it| {
-        let barrier = Arc::new(tokio::sync::Barrier::new(8));
-        it.on_stored_event(move |placed, delivery| {
-            let barrier = barrier.clone();
-            async move {
-                if delivery.attempt() == 1 {
-                    barrier.wait().await;
-                }
-                note(placed, delivery).await
-            }
-        });
-    });
+    let together = module("together", |it| note_together(it, Options::new(), 8));
     let site = Site::new(None);
     let app = site.start(&[together]).await;
     publish(&app, [7; 8]).await;
@@ -480,17 +483,7 @@ async fn equal_events_without_a_key_are_handled_at_the_same_time() {
 #[tokio::test]
 async fn a_subscriber_keeps_a_concurrency_that_equals_the_default_of_durable_actors() {
     let wide = module("wide", |it| {
-        let barrier = Arc::new(tokio::sync::Barrier::new(33));
-        let options = Options::new().concurrency(1024).turn_within(2 * PATIENCE);
-        it.on_stored_event_with(options, move |placed, delivery| {
-            let barrier = barrier.clone();
-            async move {
-                if delivery.attempt() == 1 {
-                    barrier.wait().await;
-                }
-                note(placed, delivery).await
-            }
-        });
+        note_together(it, Options::new().concurrency(1024).turn_within(2 * PATIENCE), 33);
     });
     let site = Site::new(None);
     let app = site.start(&[wide]).await;
