@@ -61,6 +61,7 @@ mod error;
 mod hooks;
 mod inspect;
 mod lifecycle;
+pub mod live;
 mod lossless;
 mod mailbox;
 mod managed;

@@ -172,6 +172,8 @@ pub use self::app::App;
 #[cfg(feature = "cluster")]
 pub use self::cluster::Node;
 pub use tokio;
+#[doc(inline)]
+pub use umbel_actors::live;
 
 /// Makes a type an actor whose messages are its methods.
 ///

@@ -1,0 +1,13 @@
+//! Streams that follow actors: their events, their answers and the members of a room.
+
+mod error;
+mod feed;
+mod position;
+mod recorded;
+
+pub use self::error::FeedError;
+pub use self::feed::Feed;
+pub use self::position::{Position, Start};
+#[doc(hidden)]
+pub use self::recorded::Item;
+pub use self::recorded::Recorded;

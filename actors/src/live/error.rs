@@ -1,0 +1,37 @@
+//! The reasons why a feed ends early.
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use umbel_derive::DebugAsDisplay;
+
+use super::position::Position;
+
+/// The reason why a [`Feed`](super::Feed) has ended before its source. It is always the last item.
+// This crosses nodes, so variants are only ever appended.
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Serialize, Deserialize, Error)]
+#[non_exhaustive]
+pub enum FeedError {
+    /// The source, its node or this node has stopped or is overloaded. A new feed may succeed.
+    #[error("the feed was interrupted: {0}")]
+    Interrupted(String),
+    /// The source cannot give this feed, or cannot encode an item. A new feed would fail, too.
+    #[error("the feed has failed: {0}")]
+    Failed(String),
+    /// The text is no position, or the position belongs to another actor.
+    #[error("this is no position in the events of this actor")]
+    InvalidPosition,
+    /// Events after the reader's position may have expired, or were purged.
+    #[error("events after the position have expired; begin again without a position")]
+    Expired,
+    /// The database lacks an event that the reader has seen, because it was restored from a backup.
+    #[error("the database has gone back before the position; begin again without a position")]
+    Restored,
+    /// A stored event has another type than the reader expects.
+    #[error("the event at {position} cannot be decoded ({why}); begin after it to skip it")]
+    Undecodable {
+        /// The position of the event.
+        position: Position,
+        /// The error of the decoder.
+        why: String,
+    },
+}
