@@ -1,12 +1,14 @@
 //! The ways to an actor that has no address of its own: to an entity or a durable actor, and through
 //! a service.
 
+use std::any::Any;
 use std::fmt;
-use std::future::ready;
+use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 
 use super::Error;
@@ -63,6 +65,27 @@ pub trait Route<M>: fmt::Display + Send + Sync + 'static {
 
     /// Returns the kind and the key of the receiver, if it is a durable actor.
     fn durable_receiver(&self) -> Option<(&'static str, &str)> {
+        None
+    }
+
+    /// Returns the changes of a durable actor. The stream yields once when it is in force, and then whenever
+    /// the committed state may have changed. It ends when the system stops.
+    fn changes(&self) -> Option<BoxStream<'static, ()>> {
+        None
+    }
+
+    /// Returns a number that tells durable actors of equal paths in different stores apart.
+    fn scope(&self) -> usize {
+        0
+    }
+
+    /// Returns a future that waits until the entity has another holder than now.
+    fn until_moved(&self) -> BoxFuture<'static, ()> {
+        Box::pin(pending())
+    }
+
+    /// Returns the route for downcasting, if it has more than this trait.
+    fn as_any(&self) -> Option<&dyn Any> {
         None
     }
 }
