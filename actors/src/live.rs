@@ -3,11 +3,14 @@
 mod error;
 mod feed;
 mod position;
+mod progress;
 mod recorded;
 
 pub use self::error::FeedError;
 pub use self::feed::Feed;
 pub use self::position::{Position, Start};
+#[doc(hidden)]
+pub use self::progress::Progress;
 #[doc(hidden)]
 pub use self::recorded::Item;
 pub use self::recorded::Recorded;
