@@ -436,6 +436,7 @@ pub(super) const TABLE: &[Member] = &[
         ours_in_tests: ALL,
         others: None,
     },
+    Member { name: "chat", folder: "examples/chat", ours: ALL, ours_in_tests: ALL, others: None },
     Member { name: "desk", folder: "examples/desk", ours: ALL, ours_in_tests: ALL, others: None },
     Member {
         name: "orders",
