@@ -31,6 +31,8 @@ pub mod rerun;
 mod scope;
 #[cfg(feature = "services")]
 pub mod services;
+#[cfg(all(feature = "site", target_os = "linux"))]
+pub mod site;
 #[cfg(feature = "supervision")]
 pub mod supervision;
 
