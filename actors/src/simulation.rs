@@ -19,6 +19,15 @@ pub fn is_simulated() -> bool {
     false
 }
 
+/// Returns a simulation's observer of a SQLite file, or of a new database in memory.
+#[must_use]
+pub fn database_probe(file: Option<&std::path::Path>) -> Option<Box<dyn std::any::Any>> {
+    #[cfg(feature = "simulation")]
+    return Some(simulator()?.database_probe(file));
+    #[cfg(not(feature = "simulation"))]
+    file.and(None)
+}
+
 /// The description of a turn that is about to begin.
 #[derive(Clone, Debug, Default)]
 pub struct About {

@@ -184,6 +184,7 @@ impl<'a> Run<'a> {
             }
             if well_since.is_some_and(|since| self.now >= since + STAYS) {
                 self.outlast_mail();
+                self.outlast_feeds();
                 self.judge.settle(self.now, &self.standings(), Some(&self.shared));
                 self.outlast_waits();
                 break;

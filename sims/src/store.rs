@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use umbel_actors::Clock;
-use umbel_durable::__private::{Probe, Queues, Safeguard, Step};
+use umbel_durable::__private::{FeedProbe, Probe, Queues, Safeguard, Step};
 use umbel_durable::store::{
     self, Backlog, Claimed, Commit, EventRows, Listing, Read, SHARDS, State, Stored, Sweep, Waiting,
 };
@@ -157,6 +157,10 @@ impl Store for SimStore {
 
     fn queues(&self) -> Option<&dyn Queues> {
         Some(self)
+    }
+
+    fn feed_probe(&self) -> Option<Arc<dyn FeedProbe>> {
+        Some(self.shared.store().data.feeds.of_store.clone())
     }
 
     fn probe(&self) -> Option<Arc<dyn Probe>> {

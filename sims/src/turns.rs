@@ -5,7 +5,9 @@ mod perfetto;
 mod scheduler;
 mod story;
 
+use std::any::Any;
 use std::fmt::Display;
+use std::path::Path;
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
@@ -129,6 +131,10 @@ impl Simulator for Observer {
         machine
             .filter(|_| !is_internal && history.has_calls)
             .map_or(INTERNAL, |machine| history.begin(about, machine, *now))
+    }
+
+    fn database_probe(&self, file: Option<&Path>) -> Box<dyn Any> {
+        Box::new(self.0.store().data.feeds.of_file(file))
     }
 
     fn enter(&self, turn: u64, waker: &Waker) -> bool {

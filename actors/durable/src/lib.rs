@@ -106,7 +106,9 @@ pub mod __private {
     pub use crate::json::encode_message;
     pub use crate::kinds::OwnedKind;
     pub use crate::limits::reason;
-    pub use crate::probe::{Cause, Probe, Safeguard, Step};
+    pub use crate::probe::{
+        Cause, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
+    };
     pub use crate::request::{Caller, Outcome, Request};
     pub use crate::store::queues::{
         ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, POSTPONED, Part, Queued, Queues, Share,

@@ -1,7 +1,10 @@
 //! The observations and the planted bugs of a simulation.
 
+mod feeds;
+
 use std::sync::Arc;
 
+pub use self::feeds::{FeedProbe, Origin, ReaderProbe, observed};
 use crate::DurableError;
 use crate::request::Request;
 use crate::rows::{Mail, Posted, State};

@@ -27,7 +27,7 @@ pub use self::commit::{Commit, Committed, Fence, Forgotten, NewReceipt};
 pub use self::lookup::Lookup;
 pub use self::memory::{MemoryStore, Tables};
 pub use self::read::{Mailbox, Read, Snapshot};
-use crate::probe::Probe;
+use crate::probe::{FeedProbe, Probe};
 pub use crate::rows::{
     Backlog, Claimed, EventRow, EventRows, Followed, Listing, Mail, NEVER, Place, Posted, Receipt,
     SHARDS, State, Sweep, Waiting, Which, shard_of, shards,
@@ -126,6 +126,12 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     /// Returns the observer of a simulation.
     #[doc(hidden)]
     fn probe(&self) -> Option<Arc<dyn Probe>> {
+        None
+    }
+
+    /// Returns a simulation's observer of feeds. The store reports its events to it.
+    #[doc(hidden)]
+    fn feed_probe(&self) -> Option<Arc<dyn FeedProbe>> {
         None
     }
 }

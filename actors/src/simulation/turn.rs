@@ -1,6 +1,8 @@
 //! The way from a turn to the simulator of its thread.
 
+use std::any::Any;
 use std::fmt::Display;
+use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -37,6 +39,9 @@ pub trait Simulator {
 
     /// Notes that the caller of a method has got an error instead of an answer.
     fn failed(&self, method: &'static str, why: &dyn Display);
+
+    /// Returns the observer of a SQLite file, or of a new database in memory. A higher crate knows its type.
+    fn database_probe(&self, file: Option<&Path>) -> Box<dyn Any>;
 }
 
 /// A method that a turn calls.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{LOOK, Run};
-use crate::invariants::disagreement;
+use crate::invariants::{FEEDS_CATCH_UP, FEEDS_EXACT, disagreement};
 use crate::process_fault::Point;
 use crate::standing::Standing;
 use crate::store::wall_ms;
@@ -42,6 +42,24 @@ impl Run<'_> {
     pub(super) fn hear_ledger(&mut self) {
         let violations = self.shared.store().data.ledger.take_violations();
         violations.into_iter().for_each(|(invariant, what)| self.report(invariant, what));
+        let of_feeds = self.shared.store().data.feeds.take_violation();
+        if let Some(what) = of_feeds {
+            self.report(FEEDS_EXACT, what);
+        }
+    }
+
+    /// Runs on until each reader that waits has the events that are now committed.
+    pub(super) fn outlast_feeds(&mut self) {
+        let deadline = self.now + self.world.settles_within;
+        let lags = self.shared.store().data.feeds.lags();
+        for lag in lags {
+            while let Some(what) = lag.describe().filter(|_| self.judge.violations().is_empty()) {
+                if self.now >= deadline {
+                    return self.report(FEEDS_CATCH_UP, what);
+                }
+                self.step();
+            }
+        }
     }
 
     /// Runs on until the mail that is now due has had its turn. A long backlog is no violation.

@@ -1,6 +1,6 @@
 //! The content of the store, and the effect of each call.
 
-use umbel_durable::__private::{Heads, Share};
+use umbel_durable::__private::{FeedProbe, Heads, Share};
 use umbel_durable::store::{
     Claimed, Commit, Committed, EventRows, Read, SHARDS, Snapshot, Sweep, Tables,
 };
@@ -8,7 +8,7 @@ use umbel_durable::{StoreError, Which};
 
 use super::bugs::Bugs;
 use super::committed::all_mail;
-use crate::invariants::{Content, Ledger};
+use crate::invariants::{Content, Feeds, Ledger, Timeline};
 use crate::mutant::Mutant;
 
 /// The content of the store, with the account that the invariants keep of it.
@@ -16,6 +16,7 @@ use crate::mutant::Mutant;
 pub(crate) struct Data {
     tables: Tables,
     pub(crate) ledger: Ledger,
+    pub(crate) feeds: Feeds,
     bugs: Bugs,
     /// An event that the store rejects, as a constraint of a user's database would.
     pub(crate) forbidden_event: Option<&'static str>,
@@ -25,7 +26,7 @@ pub(crate) struct Data {
 }
 
 /// The content of the store at an earlier moment.
-pub(super) struct Backup(Tables, Content);
+pub(super) struct Backup(Tables, Content, Timeline);
 
 impl Data {
     pub(super) fn new(mutant: Option<Mutant>) -> Self {
@@ -37,10 +38,11 @@ impl Data {
     }
 
     pub(super) fn backup(&self) -> Backup {
-        Backup(self.tables.clone(), self.ledger.backup())
+        Backup(self.tables.clone(), self.ledger.backup(), self.feeds.of_store.backup())
     }
 
-    pub(super) fn restore(&mut self, Backup(tables, content): Backup) {
+    pub(super) fn restore(&mut self, Backup(tables, content, timeline): Backup) {
+        self.feeds.of_store.restore(timeline);
         self.ledger.restore(content, &tables);
         (self.tables, self.restores) = (tables, self.restores + 1);
     }
@@ -80,6 +82,7 @@ impl Data {
         match result {
             Ok(Committed::Done) => {
                 self.ledger.committed(commit, &self.tables);
+                self.feeds.of_store.stored(commit.kind, &commit.events);
                 self.written = Some((machine, commit.turns.clone()));
             }
             Err(StoreError::Rejected(_)) => self.ledger.rejected(commit),
@@ -98,6 +101,7 @@ impl Data {
 
     pub(super) fn sweep(&mut self, sweep: &Sweep) {
         self.ledger.swept(sweep);
+        self.feeds.of_store.sweeps(sweep);
         self.tables.sweep(sweep);
     }
 

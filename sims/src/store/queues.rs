@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use umbel_durable::__private::{Erase, Erased, Heads, MARK, NewError, Numbers, Queues, Share};
+use umbel_durable::__private::{
+    Erase, Erased, FeedProbe, Heads, MARK, NewError, Numbers, Part, Queues, Share,
+};
 use umbel_durable::store::{Read, Stored, Waiting, Which};
 
 use super::data::Data;
@@ -75,6 +77,9 @@ impl Queues for SimStore {
         let erase = erase.clone();
         self.call(("erase", Access::Write), move |it| {
             it.ledger.erases(erase.kind);
+            if erase.part == Part::Events {
+                it.feeds.of_store.purges(erase.kind, &erase.key);
+            }
             it.tables_mut().erase(&erase)
         })
     }

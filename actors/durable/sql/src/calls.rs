@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use umbel_actors::Traces;
-use umbel_durable::__private::Queues;
+use umbel_durable::__private::{FeedProbe, Queues};
 use umbel_durable::store::{
     Backlog, Claimed, Commit, Committed, Deployment, EventRows, Followed, LIST_BYTES, Listing,
     Lookup, Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
@@ -105,6 +105,10 @@ impl Store for SqlStore {
         self.has_additions().then_some(self)
     }
 
+    fn feed_probe(&self) -> Option<Arc<dyn FeedProbe>> {
+        self.observer().cloned()
+    }
+
     fn dedicated(&self) -> Option<Box<dyn Store>> {
         Some(Box::new(self.with_own_pool()?))
     }
@@ -136,7 +140,13 @@ impl Store for SqlStore {
                 let committed = postgres.commit(self.pools(), commit, self.has_additions()).await;
                 committed.inspect_err(|why| self.check_after(why))
             }),
-            None => Box::pin(sqlite::commit(self.target(), commit)),
+            None => Box::pin(async move {
+                let committed = sqlite::commit(self.target(), commit).await?;
+                if let Some(probe) = self.observer() {
+                    probe.stored(commit.kind, &commit.events);
+                }
+                Ok(committed)
+            }),
         }
     }
 
@@ -152,6 +162,9 @@ impl Store for SqlStore {
     }
 
     fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool> {
+        if let Some(probe) = self.observer() {
+            probe.sweeps(sweep);
+        }
         let before = sweep.events_before.unwrap_or(0);
         let arguments = vec![
             sweep.kind.into(),

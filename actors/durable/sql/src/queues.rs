@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
+use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Part, Queues, Share};
 use umbel_durable::store::{LIST_BYTES, Read, Stored, Waiting, shard_of};
 use umbel_durable::{Store, StoreError, Which};
 
@@ -131,6 +131,9 @@ impl Queues for SqlStore {
     }
 
     fn erase<'a>(&'a self, erase: &'a Erase) -> Stored<'a, Erased> {
+        if let (Some(probe), Part::Events) = (self.observer(), erase.part) {
+            probe.purges(erase.kind, &erase.key);
+        }
         let shard = shard_of(&erase.key);
         let mut arguments = vec![erase.kind.into(), i64::from(shard).into(), (*erase.key).into()];
         arguments

@@ -6,10 +6,11 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use umbel_actors::__private::simulation::is_simulated;
+use umbel_actors::__private::simulation::{database_probe, is_simulated};
 use umbel_actors::Traces;
 use umbel_database::sqlx::{self, AnyConnection, Executor};
 use umbel_database::{Database, DatabaseKind, Migration};
+use umbel_durable::__private::FeedProbe;
 use umbel_durable::store::{Deployment, Posted, Read, shard_of};
 use umbel_durable::{DurableError, Letter, Store, StoreError};
 
@@ -88,6 +89,7 @@ struct Inner {
     /// `None` in the store of a shared log, which has no mail.
     additions: Option<Additions>,
     searches: Searches,
+    feed_probe: Option<Arc<dyn FeedProbe>>,
     traces: OnceLock<Arc<dyn Traces>>,
     /// `None` on SQLite.
     postgres: Option<Postgres>,
@@ -126,7 +128,9 @@ impl SqlStore {
                 return Err(OpenStoreError::Newer(version));
             }
             let additions = Some(Additions::open(&database).await?);
+            let probe = database_probe(database.url().path()).filter(|_| postgres.is_none());
             let store = Self(Arc::new(Inner {
+                feed_probe: probe.and_then(|it| it.downcast_ref().cloned()),
                 pools: Pools::new(database),
                 additions,
                 searches: Searches::default(),
@@ -202,6 +206,7 @@ impl SqlStore {
         Some(Self(Arc::new(Inner {
             pools: Pools::only(database),
             additions: None,
+            feed_probe: self.0.feed_probe.clone(),
             searches: Searches::default(),
             traces: OnceLock::new(),
             postgres,
@@ -216,6 +221,10 @@ impl SqlStore {
 
     pub(crate) fn traces(&self) -> &OnceLock<Arc<dyn Traces>> {
         &self.0.traces
+    }
+
+    pub(crate) fn observer(&self) -> Option<&Arc<dyn FeedProbe>> {
+        self.0.feed_probe.as_ref()
     }
 
     pub(crate) fn pools(&self) -> &Pools {
