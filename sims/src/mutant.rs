@@ -195,6 +195,18 @@ pub enum Mutant {
     MailFirst,
     /// The ids of mail are drawn at random.
     RandomIds,
+    /// The store leaves an event out of a key's history.
+    SkipsEvent,
+    /// The store returns an event that differs from the committed one.
+    DirtyEvent,
+    /// The store does not report that events have expired.
+    HidesExpiry,
+    /// A feed takes the events of a hint although it has missed earlier ones.
+    TrustsHint,
+    /// A feed does not read the store after a claim or a lost hint.
+    NeverRereads,
+    /// A watch does not ask again after a claim or a lost hint.
+    StaleWatch,
 }
 
 impl Mutant {
@@ -336,6 +348,16 @@ impl Mutant {
     pub const OF_FAILOVER: [Self; 4] =
         [Self::RevokesLeased, Self::TrustsIncarnation, Self::ClaimsUnchecked, Self::OutlastsLoan];
 
+    /// The mutants of feeds.
+    pub const OF_LIVE: &[Self] = &[
+        Self::SkipsEvent,
+        Self::DirtyEvent,
+        Self::HidesExpiry,
+        Self::TrustsHint,
+        Self::NeverRereads,
+        Self::StaleWatch,
+    ];
+
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
     pub fn caught_by(self) -> &'static str {
@@ -406,6 +428,10 @@ impl Mutant {
             Self::SkipsMissed | Self::FiresForgotten => "reminders-fire",
             Self::RevokesLeased | Self::TrustsIncarnation | Self::OutlastsLoan => "effects-apart",
             Self::ClaimsUnchecked => "no-fight",
+            Self::SkipsEvent | Self::DirtyEvent | Self::TrustsHint => "feeds-exact",
+            Self::HidesExpiry => "feeds-resume",
+            Self::StaleWatch => "watches-follow",
+            Self::NeverRereads => "feeds-catch-up",
             Self::OneCursor => "events-complete",
             Self::OnlyHints | Self::NeverClaimsAgain => "drains",
         }

@@ -13,7 +13,8 @@ use tokio::sync::oneshot;
 use umbel_actors::Clock;
 use umbel_durable::__private::{FeedProbe, Probe, Queues, Safeguard, Step};
 use umbel_durable::store::{
-    self, Backlog, Claimed, Commit, EventRows, Listing, Read, SHARDS, State, Stored, Sweep, Waiting,
+    self, Backlog, Claimed, Commit, EventRows, KeyEvents, KeyRead, Listing, Read, SHARDS, State,
+    Stored, Sweep, Waiting,
 };
 use umbel_durable::{Store, StoreError, Which};
 
@@ -110,6 +111,11 @@ impl Store for SimStore {
     ) -> Stored<'a, EventRows> {
         let (kind, after) = (kind.to_owned(), *after);
         self.call(("events", Access::Read), move |it| Ok(it.events(&kind, &after, limit)))
+    }
+
+    fn key_events<'a>(&'a self, read: &'a KeyRead) -> Stored<'a, KeyEvents> {
+        let read = read.clone();
+        self.call(("events of a key", Access::Read), move |it| Ok(it.key_events(&read)))
     }
 
     fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool> {

@@ -124,4 +124,8 @@ pub enum Safeguard {
     TakesTurns,
     /// The id of mail follows from its cause.
     DerivesIds,
+    /// A feed takes the events of a hint only if they follow its last one.
+    ChecksHint,
+    /// A feed reads the store again after a claim or a lost hint.
+    RereadsEvents,
 }

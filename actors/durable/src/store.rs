@@ -9,6 +9,7 @@
 //! Times are milliseconds since 1970. Keys, ids and names are compared as bytes.
 
 mod commit;
+mod key_events;
 mod lookup;
 mod memory;
 pub(crate) mod queues;
@@ -23,6 +24,8 @@ use umbel_actors::Traces;
 use umbel_derive::DebugAsDisplay;
 
 pub use self::commit::{Commit, Committed, Fence, Forgotten, NewReceipt};
+#[doc(hidden)]
+pub use self::key_events::{KeyEvents, KeyRead};
 #[doc(hidden)]
 pub use self::lookup::Lookup;
 pub use self::memory::{MemoryStore, Tables};
@@ -111,6 +114,12 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     #[doc(hidden)]
     fn waiting<'a>(&'a self, lookup: &'a Lookup) -> Stored<'a, Vec<i64>> {
         Box::pin(lookup.by_pages(self))
+    }
+
+    /// Returns events of one key. The default searches the key's shard by [`events`](Self::events).
+    #[doc(hidden)]
+    fn key_events<'a>(&'a self, read: &'a KeyRead) -> Stored<'a, KeyEvents> {
+        Box::pin(read.by_pages(self))
     }
 
     /// Returns the calls for the mail of single keys, if the store has them now.

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use umbel_durable::__private::Safeguard;
 use umbel_durable::StoreError;
-use umbel_durable::store::{Commit, Committed, Read, SHARDS, Snapshot, State, Tables, shard_of};
+use umbel_durable::store::{
+    Commit, Committed, KeyEvents, Read, SHARDS, Snapshot, State, Tables, shard_of,
+};
 
 use super::committed::all_mail;
 use crate::mutant::Mutant;
@@ -97,6 +99,16 @@ impl Bugs {
         Ok(committed)
     }
 
+    pub(super) fn key_events(&self, mut page: KeyEvents) -> KeyEvents {
+        match (self.mutant, &mut page.events[..]) {
+            (Some(Mutant::SkipsEvent), [_, _, _, ..]) => _ = page.events.remove(1),
+            (Some(Mutant::DirtyEvent), [_, .., last]) => last.at += 1,
+            (Some(Mutant::HidesExpiry), _) => page.floor = 0,
+            _ => {}
+        }
+        page
+    }
+
     pub(super) fn cursor(&self, after: &[u64; SHARDS]) -> [u64; SHARDS] {
         match self.mutant {
             Some(Mutant::OneCursor) => [after.iter().copied().fold(0, u64::max); SHARDS],
@@ -125,6 +137,8 @@ pub(super) fn omitted(mutant: Mutant) -> Option<Safeguard> {
         Mutant::DropsTicks => Safeguard::KeepsTicks,
         Mutant::MailFirst => Safeguard::TakesTurns,
         Mutant::RandomIds => Safeguard::DerivesIds,
+        Mutant::TrustsHint => Safeguard::ChecksHint,
+        Mutant::NeverRereads | Mutant::StaleWatch => Safeguard::RereadsEvents,
         _ => return None,
     })
 }

@@ -2,7 +2,8 @@
 
 use umbel_durable::__private::{FeedProbe, Heads, Share};
 use umbel_durable::store::{
-    Claimed, Commit, Committed, EventRows, Read, SHARDS, Snapshot, Sweep, Tables,
+    Claimed, Commit, Committed, EventRows, KeyEvents, KeyRead, Read, SHARDS, Snapshot, Sweep,
+    Tables,
 };
 use umbel_durable::{StoreError, Which};
 
@@ -97,6 +98,10 @@ impl Data {
             self.ledger.paged(kind, after, &page);
         }
         page
+    }
+
+    pub(super) fn key_events(&self, read: &KeyRead) -> KeyEvents {
+        self.bugs.key_events(self.tables.key_events(read))
     }
 
     pub(super) fn sweep(&mut self, sweep: &Sweep) {

@@ -2,6 +2,8 @@
 //!
 //! Earlier releases refuse a further migration of the store's module, so these have a history of their own. A store
 //! opens and works without them. A task then adds them, or waits until another process has done so.
+//!
+//! The index of events by their key slows each insert, so only a read of one key's events adds it.
 
 mod indexes;
 
@@ -18,6 +20,8 @@ use umbel_actors::Backoff;
 use umbel_database::sqlx::{Executor, Row as _};
 use umbel_database::{Database, DatabaseKind, Migration, OperationError};
 use umbel_durable::StoreError;
+
+use self::indexes::{EVENTS, MAIL};
 
 /// The name of the additions in the table `umbel_migrations`.
 const MODULE: &str = "umbel-durable-queues";
@@ -46,11 +50,16 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// The pauses after attempts that have failed.
 const PAUSES: Backoff = Backoff::exponential(CHECK_EVERY, Duration::from_secs(300));
 
+/// The pause after a failed attempt to index the events.
+const INDEX_AGAIN: Duration = Duration::from_secs(60);
+
 /// The state of the additions in a database.
 pub(crate) struct Additions {
     database: Database,
     is_complete: Arc<AtomicBool>,
     task: Mutex<Option<JoinHandle<()>>>,
+    /// The attempt to index the events, and the pause after it.
+    indexing: Mutex<Option<JoinHandle<()>>>,
 }
 
 /// The first part that a database lacks.
@@ -71,11 +80,16 @@ impl Additions {
             lacks = missing(database).await?;
         }
         if matches!(lacks, Some(Missing::Indexes)) {
-            drop(indexes::build_at_once(database).await);
+            drop(indexes::build_at_once(database, MAIL).await);
             lacks = missing(database).await?;
         }
         let is_complete = Arc::new(AtomicBool::new(lacks.is_none()));
-        let additions = Self { database: database.clone(), is_complete, task: Mutex::default() };
+        let additions = Self {
+            database: database.clone(),
+            is_complete,
+            task: Mutex::default(),
+            indexing: Mutex::default(),
+        };
         if lacks.is_some() {
             additions.start();
         }
@@ -90,6 +104,17 @@ impl Additions {
     pub(crate) fn check_after(&self, why: &StoreError) {
         if matches!(why, StoreError::Unavailable(why) if why.contains("umbel_")) {
             self.start();
+        }
+    }
+
+    /// Starts one attempt to index the events by their key. The other additions go first.
+    pub(crate) fn index_events(&self) {
+        let mut task = self.indexing.lock();
+        if self.is_complete() && task.as_ref().is_none_or(JoinHandle::is_finished) {
+            let database = self.database.clone();
+            *task = Some(tokio::spawn(async move {
+                select(pin!(database.pool().close_event()), pin!(index_events(&database))).await;
+            }));
         }
     }
 
@@ -110,7 +135,7 @@ impl Additions {
 
 impl Drop for Additions {
     fn drop(&mut self) {
-        if let Some(task) = self.task.get_mut() {
+        for task in [self.task.get_mut(), self.indexing.get_mut()].into_iter().flatten() {
             task.abort();
         }
     }
@@ -146,6 +171,22 @@ async fn complete(database: &Database, is_complete: &AtomicBool) {
     }
 }
 
+async fn index_events(database: &Database) {
+    if database.kind() == DatabaseKind::Postgres {
+        // The concurrent build follows if the table is large or in use.
+        drop(indexes::build_at_once(database, EVENTS).await);
+    }
+    match indexes::build(database, EVENTS).await {
+        Ok(()) => sleep(CHECK_EVERY).await,
+        Err(why) => {
+            tracing::warn!(
+                "cannot index the events by their key, so feeds read their history slowly: {why}"
+            );
+            sleep(INDEX_AGAIN).await;
+        }
+    }
+}
+
 /// Tries to add a part. An error says what the operator can do.
 async fn add(database: &Database, lacks: Missing) -> Result<(), String> {
     match lacks {
@@ -153,7 +194,7 @@ async fn add(database: &Database, lacks: Missing) -> Result<(), String> {
             format!("{why}; open the store once as the owner of its tables, with write access")
         }),
         Missing::Rights(names) => Err(format!("grant this role the use of {}", names.join(", "))),
-        Missing::Indexes => indexes::build(database).await,
+        Missing::Indexes => indexes::build(database, MAIL).await,
     }
 }
 
@@ -170,7 +211,7 @@ async fn missing(database: &Database) -> Result<Option<Missing>, OperationError>
                 return Ok(Some(Missing::Rights(names)));
             }
         }
-        Ok((!indexes::statements(connection, kind, "").await?.is_empty())
+        Ok((!indexes::statements(connection, kind, MAIL, "").await?.is_empty())
             .then_some(Missing::Indexes))
     });
     lacks.await

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use umbel_actors::Traces;
 use umbel_durable::__private::{FeedProbe, Queues};
 use umbel_durable::store::{
-    Backlog, Claimed, Commit, Committed, Deployment, EventRows, Followed, LIST_BYTES, Listing,
-    Lookup, Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
+    Backlog, Claimed, Commit, Committed, Deployment, EventRows, Followed, KeyEvents, KeyRead,
+    LIST_BYTES, Listing, Lookup, Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
 };
 use umbel_durable::{Store, StoreError, Which};
 
@@ -159,6 +159,10 @@ impl Store for SqlStore {
         let after = Argument::list(after.map(|it| i64::try_from(it).unwrap_or(i64::MAX)));
         let arguments = vec![kind.into(), after, limit.into(), LIST_BYTES.into()];
         Box::pin(async move { rows::events(&self.call(EVENTS, arguments).await?) })
+    }
+
+    fn key_events<'a>(&'a self, read: &'a KeyRead) -> Stored<'a, KeyEvents> {
+        Box::pin(self.read_key_events(read))
     }
 
     fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool> {

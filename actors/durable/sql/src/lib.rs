@@ -14,6 +14,7 @@ mod arguments;
 mod calls;
 mod copy;
 mod error;
+mod key_events;
 mod lock;
 mod native;
 mod pools;

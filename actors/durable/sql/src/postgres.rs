@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use umbel_database::Database;
-use umbel_database::sqlx::{self, Executor, Row as _};
+use umbel_database::sqlx::{self, AssertSqlSafe, Executor, Row as _};
 use umbel_durable::StoreError;
 use umbel_durable::store::{Commit, Committed, Read};
 
@@ -17,7 +17,7 @@ use crate::error::OpenStoreError;
 use crate::pools::Pools;
 use crate::rows::{self, Lists, Row};
 use crate::search::{Found, Search};
-use crate::statement::{Argument, Route};
+use crate::statement::{Argument, Route, Statement};
 use crate::{arguments, error};
 
 pub(crate) const SCHEMA: &str = include_str!("postgres/1.sql");
@@ -84,21 +84,33 @@ impl Postgres {
         sql: &'static str,
         arguments: Vec<Argument>,
     ) -> Result<Vec<Row>, StoreError> {
-        self.send(pools, sql, arguments).await?.map_err(|why| error::of_postgres(&why))
+        self.send(pools, self.route.statement(sql, arguments))
+            .await?
+            .map_err(|why| error::of_postgres(&why))
+    }
+
+    /// Runs several statements as one transaction, in one round trip.
+    pub(crate) async fn script(
+        &self,
+        pools: &Pools,
+        sql: String,
+        arguments: Vec<Argument>,
+    ) -> Result<Vec<Row>, StoreError> {
+        let script = Route::Pooled.statement(AssertSqlSafe(sql), arguments);
+        self.send(pools, script).await?.map_err(|why| error::of_postgres(&why))
     }
 
     /// Returns the driver's result of a statement.
     async fn send(
         &self,
         pools: &Pools,
-        sql: &'static str,
-        arguments: Vec<Argument>,
+        statement: Statement,
     ) -> Result<Result<Vec<Row>, sqlx::Error>, StoreError> {
         let lease = self.leases.take(pools).await;
         let mut lease = lease.map_err(|why| StoreError::Unavailable(why.to_string()))?;
         let within = pools.shared.options().operation_within;
         // The server reports the commit after the rows, and `fetch_all` waits for that.
-        let rows = lease.connection().fetch_all(self.route.statement(sql, arguments));
+        let rows = lease.connection().fetch_all(statement);
         match timeout(within, rows).await {
             Ok(Ok(rows)) => {
                 self.leases.keep(lease);
@@ -144,7 +156,7 @@ impl Postgres {
         let why = loop {
             let mut arguments = arguments::of_commit(commit);
             arguments.push(i64::from(checks).into());
-            match self.send(pools, COMMIT_IN_PARTS, arguments).await? {
+            match self.send(pools, self.route.statement(COMMIT_IN_PARTS, arguments)).await? {
                 Ok(rows) => return Ok(rows),
                 Err(why)
                     if !checks && error::is_lock_timeout(&why) && begun.elapsed() < LOCK_WITHIN =>

@@ -239,6 +239,13 @@ impl SqlStore {
         self.0.additions.as_ref().is_some_and(Additions::is_complete)
     }
 
+    /// Adds the index of events by their key in the background.
+    pub(crate) fn index_events(&self) {
+        if let Some(additions) = &self.0.additions {
+            additions.index_events();
+        }
+    }
+
     /// Checks the additions if an error suggests that one is missing.
     pub(crate) fn check_after(&self, why: &StoreError) {
         if let Some(additions) = &self.0.additions {

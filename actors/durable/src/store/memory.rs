@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 pub use self::tables::Tables;
 use super::queues::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
 use super::{
-    Backlog, Claimed, Commit, Committed, EventRows, Listing, Read, SHARDS, Snapshot, State, Store,
-    Stored, Sweep, Waiting, Which,
+    Backlog, Claimed, Commit, Committed, EventRows, KeyEvents, KeyRead, Listing, Read, SHARDS,
+    Snapshot, State, Store, Stored, Sweep, Waiting, Which,
 };
 
 /// A store that keeps everything in memory, for tests. Clones share their data, so a test can start a
@@ -70,6 +70,10 @@ impl Store for MemoryStore {
         limit: usize,
     ) -> Stored<'a, EventRows> {
         done(self.tables().events(kind, after, limit))
+    }
+
+    fn key_events<'a>(&'a self, read: &'a KeyRead) -> Stored<'a, KeyEvents> {
+        done(self.tables().key_events(read))
     }
 
     fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool> {

@@ -21,9 +21,11 @@ const SQLITE_BUSY: &str = "5";
 const TABLES: &str = "SELECT name FROM sqlite_schema
     WHERE type = 'table' AND name NOT GLOB 'sqlite_*' AND name <> 'umbel_migrations' ORDER BY name";
 
-/// Returns all tables and views, and the indexes and triggers of the store's tables.
+/// Returns all tables and views, and the indexes and triggers of the store's tables. A store adds `umbel_event_key`
+/// when it needs it.
 const OBJECTS: &str = "SELECT type || ' ' || name FROM sqlite_schema
-    WHERE name NOT GLOB 'sqlite_*' AND (name = tbl_name OR tbl_name LIKE 'umbel_%') ORDER BY 1";
+    WHERE name NOT GLOB 'sqlite_*' AND name <> 'umbel_event_key'
+    AND (name = tbl_name OR tbl_name LIKE 'umbel_%') ORDER BY 1";
 
 const MIGRATIONS: &str =
     "SELECT version || ' of ' || module FROM umbel_migrations WHERE module GLOB 'umbel-durable*'";

@@ -9,9 +9,9 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use crate::store::{
-    Backlog, Claimed, Commit, Committed, EventRow, EventRows, Fence, Forgotten, LIST_BYTES,
-    Listing, Mail, Mailbox, NEVER, Place, Posted, Read, Receipt, SHARDS, Snapshot, State,
-    StoreError, Sweep, Waiting, Which, shard_of, shards,
+    Backlog, Claimed, Commit, Committed, EventRow, EventRows, Fence, Forgotten, KeyEvents, KeyRead,
+    LIST_BYTES, Listing, Mail, Mailbox, NEVER, Place, Posted, Read, Receipt, SHARDS, Snapshot,
+    State, StoreError, Sweep, Waiting, Which, shard_of, shards,
 };
 
 /// The data of a [`MemoryStore`](super::MemoryStore). Its methods are those of [`Store`](crate::Store).
@@ -150,6 +150,26 @@ impl Tables {
             rows.events.extend(events.take_while(|it| budget.takes(it.json.len())));
         }
         rows
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn key_events(&self, read: &KeyRead) -> KeyEvents {
+        let Some(kind) = self.kinds.get(read.kind) else { return read.result(0, 0, []) };
+        let shard = shard_of(&read.key);
+        let head = kind.shards.get(&shard).map_or(0, |it| it.events);
+        let between =
+            |first, last| kind.events.range((shard, first)..=(shard, last)).map(|it| it.1);
+        let floor = between(0, u64::MAX).next().map_or(head, |it| it.number.saturating_sub(1));
+        if read.first > read.last {
+            return read.result(head, floor, []);
+        }
+        let found = between(read.first, read.last).filter(|it| it.key == read.key).cloned();
+        if read.newest {
+            read.result(head, floor, found.rev())
+        } else {
+            read.result(head, floor, found)
+        }
     }
 
     pub fn sweep(&mut self, sweep: &Sweep) {
