@@ -172,6 +172,8 @@ pub struct HttpConfig {
     pub admin: Option<AdminConfig>,
     /// Maximum number of simultaneous connections.
     pub connections: Option<NonZeroUsize>,
+    /// Maximum number of [clients that read feeds](umbel_http::HttpServerBuilder::readers).
+    pub readers: Option<NonZeroUsize>,
     /// Maximum time until the response to a request begins.
     #[serde(default, deserialize_with = "optional_duration")]
     pub deadline: Option<Duration>,
@@ -289,6 +291,7 @@ impl HttpConfig {
             listen: listen.into(),
             admin: None,
             connections: None,
+            readers: None,
             deadline: None,
             head_wait: None,
             head_bytes_max: None,

@@ -1,5 +1,6 @@
 //! One client's connection, and the choice of its protocol.
 
+mod detached;
 mod http1;
 mod http2;
 mod paced_body;
@@ -133,6 +134,14 @@ impl Connection {
     /// Waits until the server has reached a stage, or was dropped.
     async fn until(&self, stage: Stage) {
         let _ = self.stage.clone().wait_for(|now| *now >= stage).await;
+    }
+
+    /// Returns a future that resolves when the server begins to shut down.
+    fn draining(&self) -> impl Future<Output = ()> + use<> {
+        let mut stage = self.stage.clone();
+        async move {
+            let _ = stage.wait_for(|now| *now >= Stage::Draining).await;
+        }
     }
 
     fn count_interrupted(&self, requests: usize) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::Request;
-use axum::http::header::{ALLOW, CONNECTION, CONTENT_TYPE, RETRY_AFTER};
+use axum::http::header::{ACCEPT, ALLOW, CONNECTION, CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
@@ -18,9 +18,11 @@ use tokio::time::timeout;
 use tower::Service;
 
 use crate::deadline::RequestTimer;
+use crate::event::Retry;
 use crate::metrics::Metrics;
 use crate::phase::Phases;
 use crate::problem::Problem;
+use crate::readers::{EVENT_STREAM, Readers, make_unavailable};
 use crate::readiness::Readiness;
 use crate::routes::{Found, Generation, RESERVED, Routes};
 use crate::tracker::{RequestTracker, TrackedBody};
@@ -43,6 +45,9 @@ pub(crate) struct Dispatch {
     pub(crate) ready: Option<AskReadiness>,
     pub(crate) metrics: Option<Metrics>,
     pub(crate) deadline: Duration,
+    pub(crate) readers: Readers,
+    /// True if an `EventSource` gets the event `unavailable` in place of status 503.
+    pub(crate) retries_event_sources: bool,
     /// True after the shutdown was announced. `/readyz` then responds that the server is not ready.
     pub(crate) is_shutting_down: AtomicBool,
 }
@@ -75,6 +80,11 @@ impl Dispatch {
         let mut tracker = RequestTracker::start(prefix, request_line, generation, phases.clone());
 
         let is_head = request.method() == Method::HEAD;
+        let is_get = request.method() == Method::GET;
+        let is_retried = self.retries_event_sources
+            && is_get
+            && own.is_none()
+            && request.headers().get(ACCEPT).is_some_and(|it| it == EVENT_STREAM);
         let answer = async {
             let response = match (found, own) {
                 (Some(Found::Mounted(generation)), _) => routed(&generation, request).await,
@@ -87,7 +97,13 @@ impl Dispatch {
             if is_head { response } else { Problem::of(response).await }
         };
         let mut response = Self::within_deadline(&timer, answer, &phases).await;
+        if is_get {
+            self.readers.admit(&mut response);
+        }
         tracker.status = Some(response.status());
+        if is_retried && response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            make_unavailable(&mut response, Retry::Soon);
+        }
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             phases.upgrade();
         } else if self.is_shutting_down.load(Ordering::Relaxed) {

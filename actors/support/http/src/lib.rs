@@ -37,6 +37,7 @@
 //! | [`Readiness`], [`Metrics`] | the content of `/readyz` and `/metrics` |
 //! | [`Problem`] | error responses according to RFC 9457, also from the errors of calls |
 //! | [`IdempotencyKey`] | requests that a client may repeat |
+//! | [`sse`], [`websocket`], [`LastEventId`] | feeds for browsers |
 //! | [`RouteDeadline`] | another deadline for one route |
 //! | [`Bearer`], [`Secret`] | access by token |
 //!
@@ -67,6 +68,7 @@
 //! [`HttpOptions`] limits the number of connections, the size of headers, and the time that each
 //! step may take. At most [`ROUTES_MAX`] routers can be mounted, under prefixes of at most
 //! [`PREFIX_BYTES_MAX`] bytes. A connection with HTTP/2 has at most 200 requests in progress.
+//! The clients of feeds have [their own limit](HttpServerBuilder::readers).
 //!
 //! # Metrics
 //! These are recorded through [`metrics`](::metrics):
@@ -77,6 +79,9 @@
 //! | `umbel_http_request_seconds` | `prefix`, `method` | time until the response was passed on to the connection |
 //! | `umbel_http_requests_under_way` | `prefix` | requests in progress |
 //! | `umbel_http_connections` | | open connections |
+//! | `umbel_http_readers` | | clients of [`sse`] and [`websocket`] |
+//! | `umbel_http_readers_refused_total` | | such clients that were over the limit |
+//! | `umbel_http_feed_errors_total` | `kind` | feeds that ended early: `interrupted`, `reset`, `skipped` or `failed` |
 //! | `umbel_http_upgrades_cut_off_total` | | WebSockets and other upgraded connections that were cut off with their module |
 //!
 //! Clients cannot create labels: `prefix` is `none` if no router matches, and `method` is `other`
@@ -86,12 +91,16 @@ mod bearer;
 mod connection;
 mod deadline;
 mod dispatch;
+mod event;
+mod feeds;
 mod idempotency_key;
+mod last_event_id;
 mod listen;
 mod metrics;
 mod options;
 mod phase;
 mod problem;
+mod readers;
 mod readiness;
 mod request_body;
 mod routes;
@@ -102,7 +111,9 @@ mod tracker;
 
 pub use bearer::{Bearer, BearerError, Guarded};
 pub use deadline::{Deadline, RouteDeadline};
+pub use feeds::{SseResponse, WebSocketResponse, sse, websocket};
 pub use idempotency_key::IdempotencyKey;
+pub use last_event_id::LastEventId;
 pub use metrics::{InstallError, Metrics};
 pub use options::HttpOptions;
 pub use problem::Problem;
@@ -116,5 +127,6 @@ pub use {axum, metrics_exporter_prometheus, serde_json};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::connection::UpgradeEnd;
+    pub use crate::readers::Reader;
     pub use crate::routes::Group;
 }

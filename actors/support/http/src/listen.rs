@@ -80,6 +80,9 @@ async fn bind_once(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
         address.set_port(port.unwrap_or(address.port()));
         match TcpListener::bind(address).await {
             Ok(listener) => {
+                // The default backlog of 128 overflows when the clients of another node reconnect.
+                #[cfg(target_os = "linux")]
+                let _ = socket2::SockRef::from(&listener).listen(4096);
                 port = Some(listener.local_addr()?.port());
                 has_ipv6_wildcard |= address.ip() == IpAddr::from(Ipv6Addr::UNSPECIFIED);
                 listeners.push(listener);

@@ -14,6 +14,7 @@ pub struct HttpOptions {
     /// others are closed; one per address is already accepted, but not served. Default: 4,096.
     ///
     /// There is no separate limit per client, so a single one can use all connections.
+    /// The [readers of feeds](crate::HttpServerBuilder::readers) do not count.
     ///
     /// The process needs a file descriptor for each connection, see `ulimit -n`.
     pub connections: usize,

@@ -40,6 +40,9 @@ const TEXT_BYTES_MAX: u64 = 4096;
 /// `Failure` with a code. A method's `anyhow::Error`, boxed error or I/O error gives status 500.
 /// So does a `Failure` without a code, which may be the error of an inner call. If that call has timed
 /// out or was lost, the status is 504.
+///
+/// The error of a feed gives 503 if it was interrupted, 422 for a false position, and 410 for a
+/// position that has expired or was lost in a restore.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Problem {
     status: StatusCode,
@@ -111,6 +114,10 @@ impl Problem {
     }
 
     fn body(self) -> Body {
+        Body::from(self.into_json().to_string())
+    }
+
+    pub(crate) fn into_json(self) -> Value {
         let mut members = self.more;
         let title = self.title.as_deref().or(self.status.canonical_reason()).unwrap_or("Unknown");
         members.insert("type".into(), json!(self.kind));
@@ -119,7 +126,7 @@ impl Problem {
         if let Some(detail) = self.detail {
             members.insert("detail".into(), json!(detail));
         }
-        Body::from(Value::from_iter(members).to_string())
+        Value::from_iter(members)
     }
 
     /// Converts an error response to a problem if it has no body, or a short one in plain text. The

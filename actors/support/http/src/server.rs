@@ -19,6 +19,7 @@ use crate::dispatch::{AskReadiness, Dispatch};
 use crate::listen::listen;
 use crate::metrics::{Metrics, UPKEEP};
 use crate::options::HttpOptions;
+use crate::readers::{READERS_MAX, Readers};
 use crate::readiness::Readiness;
 use crate::routes::Routes;
 
@@ -56,6 +57,8 @@ pub struct HttpServerBuilder {
     ready: Option<AskReadiness>,
     metrics: Option<Metrics>,
     options: HttpOptions,
+    readers: usize,
+    retries_event_sources: bool,
 }
 
 /// Error returned when a server cannot be started. It listens at no address.
@@ -112,6 +115,23 @@ impl HttpServerBuilder {
         self
     }
 
+    /// Sets the maximum number of clients that read [`sse`](crate::sse) or
+    /// [`websocket`](crate::websocket) by a GET. Further ones are asked to try later. Default: 16,384.
+    ///
+    /// The first reader raises the process's soft limit of file descriptors as needed. If the hard
+    /// limit is too low, readers get three quarters of it.
+    pub fn readers(mut self, max: usize) -> Self {
+        self.readers = max.max(1);
+        self
+    }
+
+    /// Answers an `EventSource` with the event `unavailable` in place of status 503, at which it would give up.
+    #[doc(hidden)]
+    pub fn retry_event_sources(mut self) -> Self {
+        self.retries_event_sources = true;
+        self
+    }
+
     /// Starts the server. Clients can connect as soon as this returns.
     ///
     /// # Errors
@@ -146,6 +166,8 @@ impl HttpServerBuilder {
                 ready: self.ready,
                 metrics: self.metrics,
                 deadline: options.deadline,
+                readers: Readers::new(self.readers, options.clone()),
+                retries_event_sources: self.retries_event_sources,
                 is_shutting_down: AtomicBool::new(false),
             };
             let context = Arc::new(ServerContext {
@@ -181,7 +203,15 @@ impl HttpServer {
     /// Returns a builder for a server that uses `routes`.
     pub fn builder(routes: Routes) -> HttpServerBuilder {
         let (addresses, options) = (Vec::new(), HttpOptions::default());
-        HttpServerBuilder { routes, addresses, ready: None, metrics: None, options }
+        HttpServerBuilder {
+            routes,
+            addresses,
+            ready: None,
+            metrics: None,
+            options,
+            readers: READERS_MAX,
+            retries_event_sources: false,
+        }
     }
 
     /// Returns each address that the server listens at, in the order in which they were added. A
@@ -191,7 +221,13 @@ impl HttpServer {
         &self.addresses
     }
 
-    /// Returns the number of open connections.
+    /// Returns the number of clients that [read feeds](HttpServerBuilder::readers).
+    #[must_use]
+    pub fn readers(&self) -> usize {
+        self.context.dispatch.readers.count()
+    }
+
+    /// Returns the number of open connections, without those that belong to a reader.
     #[must_use]
     pub fn connections(&self) -> usize {
         self.connections_max - self.permits.available_permits()
@@ -215,7 +251,8 @@ impl HttpServer {
     /// Returns the number of requests that were interrupted. This includes handlers that block
     /// their thread, which cannot be stopped.
     ///
-    /// Upgraded connections (WebSockets) are not closed: their handlers have to end them.
+    /// The feeds of [`sse`](crate::sse) and [`websocket`](crate::websocket) end at once. Other
+    /// upgraded connections are not closed: their handlers have to end them.
     pub async fn shutdown(self, within: Duration) -> usize {
         self.drain(within).await
     }

@@ -6,6 +6,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -108,6 +109,23 @@ impl SocketControl {
     pub(crate) fn end_websocket(&self) {
         self.state.lock().input = Input::Ending;
         self.reader.wake();
+    }
+
+    /// Takes the stream away from the socket, if everything that was written is flushed.
+    pub(crate) fn take_if_flushed(&self) -> Option<TcpStream> {
+        let mut state = self.state.lock();
+        if state.is_flushed { state.stream.take() } else { None }
+    }
+
+    /// Makes Linux close the connection if the peer does not acknowledge sent data in time.
+    pub(crate) fn expect_acknowledgements(&self, within: Duration) {
+        #[cfg(target_os = "linux")]
+        if let Some(stream) = &self.state.lock().stream
+            && let Err(why) = socket2::SockRef::from(stream).set_tcp_user_timeout(Some(within))
+        {
+            tracing::debug!(%why, "failed to set TCP_USER_TIMEOUT; a lost client is noticed late");
+        }
+        let _ = within;
     }
 
     /// Closes the connection. Reading and writing fail from now on.

@@ -1,16 +1,18 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::options::HttpOptions;
 use crate::phase::{Phase, Phases};
+use crate::readers::ReaderPermit;
 
 /// Maximum time to read the rest of a refused request body. If the server closed the connection at
 /// once, it would be reset, and a client that is still sending would not see the response. Slow
@@ -44,17 +46,26 @@ pub(crate) struct Stream<S> {
     head_wait: Duration,
     idle: Duration,
     stall: Duration,
-    _slot: ConnectionSlot,
+    slot: Arc<ConnectionSlot>,
 }
 
 /// The slot of an open connection. It is held until the connection is closed, also after an
 /// upgrade.
-struct ConnectionSlot(#[expect(dead_code, reason = "released on drop")] OwnedSemaphorePermit);
+pub(crate) struct ConnectionSlot {
+    connection: Mutex<Option<OwnedSemaphorePermit>>,
+    reader: OnceLock<Arc<ReaderPermit>>,
+}
 
 impl ConnectionSlot {
     fn new(permit: OwnedSemaphorePermit) -> Self {
         metrics::gauge!(CONNECTIONS).increment(1.0);
-        Self(permit)
+        Self { connection: Mutex::new(Some(permit)), reader: OnceLock::new() }
+    }
+
+    /// Counts the connection as a reader from now on, which makes room for another connection.
+    pub(crate) fn exchange(&self, permit: Arc<ReaderPermit>) {
+        self.reader.get_or_init(|| permit);
+        *self.connection.lock() = None;
     }
 }
 
@@ -109,8 +120,12 @@ impl<S> Stream<S> {
             head_wait: options.head_wait,
             idle: options.idle,
             stall: options.stall,
-            _slot: ConnectionSlot::new(permit),
+            slot: Arc::new(ConnectionSlot::new(permit)),
         }
+    }
+
+    pub(crate) fn slot(&self) -> Weak<ConnectionSlot> {
+        Arc::downgrade(&self.slot)
     }
 
     /// Returns the outcome of a write, or an error if the write was pending for too long.

@@ -95,17 +95,28 @@ impl Drop for RequestTracker {
 pub(crate) struct TrackedBody {
     // Dropped first, because it may own parts of the router.
     body: Body,
-    tracker: RequestTracker,
+    /// `None` after [`detach`](Self::detach).
+    tracker: Option<RequestTracker>,
 }
 
 impl TrackedBody {
     pub(crate) fn new(body: Body, tracker: RequestTracker) -> Self {
-        Self { body, tracker }
+        Self { body, tracker: Some(tracker) }
+    }
+
+    /// Takes the content and the tracker, and leaves a body that stays pending.
+    pub(crate) fn detach(&mut self) -> Self {
+        if let Some(tracker) = &mut self.tracker {
+            // The original is a part of hyper's read buffer, and would keep all of it.
+            tracker.uri = tracker.uri.path().parse().unwrap_or_default();
+        }
+        let body = Body::from_stream(futures_util::stream::pending::<Result<Bytes, Error>>());
+        std::mem::replace(self, Self { body, tracker: None })
     }
 
     /// Returns the router that has answered.
     pub(crate) fn generation(&self) -> Option<Arc<Generation>> {
-        self.tracker.generation.clone()
+        self.tracker.as_ref()?.generation.clone()
     }
 
     /// Discards the content.

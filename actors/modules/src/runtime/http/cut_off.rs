@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Fuse};
 use hyper::body::{Frame, SizeHint};
 use tokio::time::timeout;
-use umbel_http::__private::UpgradeEnd;
+use umbel_http::__private::{Reader, UpgradeEnd};
 use umbel_http::Problem;
 
 use crate::context::ModuleContext;
@@ -41,8 +41,9 @@ pub(super) async fn unless_cut_off(
     next: Next,
 ) -> Response {
     let (phases, drain) = (context.phases().clone(), context.options().drain);
+    let is_get = request.method() == Method::GET;
     // Programs on a plain runtime rely on all of `drain` for their streams.
-    let may_end = request.method() == Method::GET && context.resources().extension.is_some();
+    let may_end = is_get && context.resources().extension.is_some();
     let mut response = tokio::select! {
         biased;
         response = HANDLING.scope(phases.clone(), next.run(request)) => response,
@@ -55,6 +56,13 @@ pub(super) async fn unless_cut_off(
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let end = UpgradeEnd::new(after_grace(phases.clone(), drain), cut_off(phases));
         response.extensions_mut().insert(end);
+        return response;
+    }
+    if is_get && let Some(reader) = Reader::of(&mut response) {
+        reader.end_at(move || {
+            let phases = phases.clone();
+            Box::pin(async move { phases.until(Phase::Retiring).await })
+        });
         return response;
     }
     // A body of known length is already complete and does not need the instance.

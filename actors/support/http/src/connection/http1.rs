@@ -1,23 +1,45 @@
 //! A connection that uses HTTP/1.
 
 use std::convert::Infallible;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
+use std::sync::Weak;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 
+use axum::http::{Request, StatusCode};
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::upgrade::Upgrade;
+use super::detached::Detached;
+use super::upgrade::{Upgrade, UpgradeEnd};
 use super::{Connection, GRACE, Io, Stage};
+use crate::readers::Admitted;
+use crate::stream::ConnectionSlot;
+
+/// The use of a connection after hyper has sent its last headers.
+struct Handover {
+    upgrade: Mutex<Option<Upgrade>>,
+    feed: Mutex<Option<Box<Detached>>>,
+    slot: Weak<ConnectionSlot>,
+}
 
 impl Connection {
     pub(super) async fn serve_http1(&self, io: Io) {
-        let upgrade = Mutex::new(None);
-        self.answer_requests(io, &upgrade).await;
-        if let Some(upgrade) = upgrade.into_inner()
+        let handover =
+            Handover { upgrade: Mutex::default(), feed: Mutex::default(), slot: io.slot() };
+        {
+            let mut answering = pin!(self.answer_requests(io, &handover));
+            poll_fn(|context| match answering.as_mut().poll(context) {
+                Poll::Pending if !self.detach(&handover) => Poll::Pending,
+                _ => Poll::Ready(()),
+            })
+            .await;
+        }
+        if let Some(upgrade) = handover.upgrade.into_inner()
             && !upgrade.finish(&self.socket, self.until(Stage::Closing)).await
             && *self.stage.borrow() != Stage::Serving
         {
@@ -25,11 +47,39 @@ impl Connection {
         }
     }
 
-    async fn answer_requests(&self, io: Io, upgrade: &Mutex<Option<Upgrade>>) {
-        let service = service_fn(|request| async move {
-            let response = self.server.answer(request, self.peer, self.phases.clone()).await;
+    /// Passes the socket to the task of a feed, if hyper has sent the headers of one. hyper begins
+    /// to write them in the poll in which it gets them, so a flushed socket means that they are sent.
+    fn detach(&self, handover: &Handover) -> bool {
+        let mut feed = handover.feed.lock();
+        if feed.is_some()
+            && let Some(slot) = handover.slot.upgrade()
+            && let Some(stream) = self.socket.take_if_flushed()
+            && let Some(feed) = feed.take()
+        {
+            feed.spawn(stream, slot, self.stage.clone());
+            return true;
+        }
+        false
+    }
+
+    async fn answer_requests(&self, io: Io, handover: &Handover) {
+        let service = service_fn(|request: Request<_>| async move {
+            let version = request.version();
+            let mut response = self.server.answer(request, self.peer, self.phases.clone()).await;
+            if let Some(reader) = Admitted::take(&mut response) {
+                let stall = self.server.options.stall;
+                self.socket.expect_acknowledgements(stall);
+                if response.status() == StatusCode::OK {
+                    *handover.feed.lock() =
+                        Some(Detached::new(&mut response, version, reader, stall));
+                } else if let Some(slot) = handover.slot.upgrade() {
+                    slot.exchange(reader.permit);
+                    let end = || UpgradeEnd::new(Box::pin(self.draining()), Box::pin(pending()));
+                    response.extensions_mut().get_or_insert_with(end);
+                }
+            }
             if let Some(begun) = Upgrade::begin(&response, &self.socket) {
-                *upgrade.lock() = Some(begun);
+                *handover.upgrade.lock() = Some(begun);
             }
             Ok::<_, Infallible>(response)
         });

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST};
 use axum::http::{HeaderValue, Method, Request, StatusCode};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, select};
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
@@ -16,8 +16,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::paced_body::{PacedBody, Unsent, unless_stalled};
+use super::paced_body::{PacedBody, Unsent, end_at, unless_stalled};
 use super::{Connection, GRACE, Io, Stage};
+use crate::readers::Admitted;
 
 /// Maximum number of requests in progress on one connection.
 const STREAMS_MAX: u32 = 200;
@@ -57,6 +58,7 @@ impl Connection {
         let unsent = Unsent::default();
         let service = service_fn(|mut request: Request<Incoming>| {
             let (server, peer, unsent) = (self.server.clone(), self.peer, unsent.clone());
+            let (socket, draining) = (self.socket.clone(), self.draining());
             async move {
                 restore_headers(&mut request);
                 let is_head = request.method() == Method::HEAD;
@@ -64,6 +66,13 @@ impl Connection {
                 let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
                 let mut response = server.answer(request, peer, Arc::default()).await;
                 response.headers_mut().remove(CONNECTION);
+                if let Some(Admitted { end, permit, .. }) = Admitted::take(&mut response) {
+                    socket.expect_acknowledgements(server.options.stall);
+                    end_at(Box::pin(async move {
+                        let _permit = permit;
+                        select(end, pin!(draining)).await;
+                    }));
+                }
                 if is_head {
                     response.body_mut().clear();
                 } else if is_grpc && response.status() != StatusCode::OK {

@@ -1,7 +1,7 @@
 //! The body of a response in HTTP/2, where a client can stop reading one response while its
 //! connection stays healthy.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -9,9 +9,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::{Bytes, HttpBody};
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::body::{Buf, Frame, SizeHint};
 use parking_lot::Mutex;
+use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep};
 
 use crate::tracker::TrackedBody;
@@ -26,6 +28,32 @@ tokio::task_local! {
     /// The time since which a piece of this task's response waits for the client. It is task-local
     /// because hyper's executor is not told which request a task has.
     static WAITING_SINCE: Cell<Option<Instant>>;
+
+    /// The early end of this task's response.
+    static END: RefCell<End>;
+}
+
+enum End {
+    Never,
+    At(BoxFuture<'static, ()>),
+    Now,
+}
+
+/// Ends this task's response when a future resolves. If the client is behind, its stream is reset.
+pub(super) fn end_at(end: BoxFuture<'static, ()>) {
+    END.with(|it| it.replace(End::At(end)));
+}
+
+fn has_ended(context: &mut Context<'_>) -> bool {
+    END.with(|end| {
+        let end = &mut *end.borrow_mut();
+        if let End::At(future) = end
+            && unconstrained(future).poll_unpin(context).is_ready()
+        {
+            *end = End::Now;
+        }
+        matches!(end, End::Now)
+    })
 }
 
 /// A body that hyper gets in small pieces, so that the client's progress can be seen.
@@ -67,12 +95,15 @@ pub(super) async fn unless_stalled(mut request: BoxFuture<'static, ()>, stall: D
             return Poll::Ready(());
         }
         let Some(since) = WAITING_SINCE.with(Cell::get) else { return Poll::Pending };
+        if has_ended(context) {
+            return Poll::Ready(());
+        }
         if timed.replace(since) != Some(since) {
             timer.set(sleep(stall));
         }
         timer.as_mut().poll(context)
     });
-    WAITING_SINCE.scope(Cell::new(None), watched).await;
+    WAITING_SINCE.scope(Cell::new(None), END.scope(RefCell::new(End::Never), watched)).await;
 }
 
 impl PacedBody {
@@ -101,6 +132,7 @@ impl HttpBody for PacedBody {
     ) -> Poll<Option<Result<Frame<Piece>, axum::Error>>> {
         WAITING_SINCE.with(|since| since.set(None));
         let frame = match self.rest.is_empty() {
+            true if has_ended(context) => None,
             true => ready!(Pin::new(&mut self.body).poll_frame(context)),
             false => Some(Ok(Frame::data(std::mem::take(&mut self.rest)))),
         };

@@ -9,6 +9,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use umbel_actors::live::FeedError;
 use umbel_actors::methods::{DurableError, Error};
 use umbel_actors::supervision::__private::with_causes;
 use umbel_actors::{AskError, TellError};
@@ -113,6 +114,20 @@ impl<M> From<TellError<M>> for Problem {
     }
 }
 
+impl From<FeedError> for Problem {
+    fn from(why: FeedError) -> Self {
+        match why {
+            FeedError::Interrupted(_) => {
+                not_executed(why).detail("the feed was interrupted: try again later")
+            }
+            FeedError::InvalidPosition => invalid(why).detail("the position is invalid"),
+            FeedError::Expired | FeedError::Restored => Self::new(StatusCode::GONE)
+                .detail("the position is no longer valid: begin again without one"),
+            _ => Self::internal(why),
+        }
+    }
+}
+
 impl From<DurableError> for Problem {
     fn from(why: DurableError) -> Self {
         match why {
@@ -172,6 +187,7 @@ fn of_any(why: &(dyn StdError + 'static)) -> Problem {
         of::<Error>,
         of::<AskError>,
         of::<DurableError>,
+        of::<FeedError>,
         #[cfg(feature = "services")]
         of::<CallError>,
         #[cfg(feature = "services")]

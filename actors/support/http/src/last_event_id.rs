@@ -1,0 +1,59 @@
+//! The position from which a client resumes a feed.
+
+use std::convert::Infallible;
+
+use axum::extract::{FromRequestParts, Query};
+use axum::http::request::Parts;
+use umbel_actors::live::{Position, Start};
+
+/// The id that stands for no position. After an empty id a browser would send no header, so that an
+/// outdated parameter in its URL would count again.
+pub(crate) const NO_POSITION: &str = "-";
+
+/// An extractor for the id of the last event that a client has received. See [`sse`](crate::sse).
+///
+/// It reads the header `Last-Event-ID`, or else the query parameter `last_event_id`, because a page
+/// cannot set headers for a new `EventSource` or a WebSocket. It rejects no request: the feed
+/// refuses a false position.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LastEventId(Option<Position>);
+
+impl LastEventId {
+    /// Returns the start after the client's last event. A new client gets up to `count` stored events.
+    #[must_use]
+    pub fn or_latest(self, count: usize) -> Start {
+        self.0.map_or(Start::Latest(count), Start::After)
+    }
+
+    /// Returns the start after the client's last event. A new client gets all stored events.
+    #[must_use]
+    pub fn or_oldest(self) -> Start {
+        self.0.map_or(Start::Oldest, Start::After)
+    }
+
+    /// Returns the position that the client has sent.
+    #[must_use]
+    pub fn position(&self) -> Option<&Position> {
+        self.0.as_ref()
+    }
+
+    fn read(request: &Parts) -> Option<Position> {
+        let text = match request.headers.get("last-event-id").filter(|it| !it.is_empty()) {
+            Some(header) => String::from_utf8_lossy(header.as_bytes()).into_owned(),
+            None => {
+                let Query(pairs) =
+                    Query::<Vec<(String, String)>>::try_from_uri(&request.uri).ok()?;
+                pairs.into_iter().rfind(|(name, _)| name == "last_event_id")?.1
+            }
+        };
+        (!text.is_empty() && text != NO_POSITION).then(|| text.into())
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for LastEventId {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self(Self::read(request)))
+    }
+}
