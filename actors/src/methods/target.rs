@@ -106,6 +106,13 @@ impl<A: Interface> Target<A> {
         }
     }
 
+    /// Returns the route for downcasting.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn route_as_any(&self) -> Option<&dyn std::any::Any> {
+        self.0.address().err()?.as_any()
+    }
+
     /// Reads a target in a message.
     #[doc(hidden)]
     pub fn read<'de, D: Deserializer<'de>>(
