@@ -166,6 +166,9 @@ pub mod __private {
     pub mod owned {
         pub use crate::owned::*;
     }
+    pub mod presence {
+        pub use crate::live::presence::{Hub, Packet};
+    }
     pub mod rendezvous {
         pub use crate::rendezvous::*;
     }

@@ -3,12 +3,14 @@
 mod error;
 mod feed;
 mod position;
+pub(crate) mod presence;
 mod progress;
 mod recorded;
 
 pub use self::error::FeedError;
 pub use self::feed::Feed;
 pub use self::position::{Position, Start};
+pub use self::presence::{Change, Member, MemberId, Presence};
 #[doc(hidden)]
 pub use self::progress::Progress;
 #[doc(hidden)]

@@ -22,6 +22,7 @@ use crate::dead_letter::DeadLetter;
 use crate::deadlock::Detector;
 use crate::inspect::{Running, Threads, View};
 use crate::lifecycle::Grace;
+use crate::live::presence::{Hub, Presence};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
 use crate::slot::{AnySlot, Place, Slot, SlotHead, SlotOwner};
@@ -90,6 +91,7 @@ struct Inner {
     names: Mutex<BTreeMap<Arc<str>, Arc<dyn AnySlot>>>,
     exports: RwLock<HashMap<u64, Arc<dyn Deliver>>>,
     topics: TopicTable,
+    rooms: Arc<Hub>,
     dead_letters: Topic<DeadLetter>,
     stages: Stages,
     stopping: AtomicBool,
@@ -226,6 +228,14 @@ impl System {
     /// Returns a [`TopicTypeError`] if the topic carries messages of another type.
     pub fn topic<T: Clone + Send + 'static>(&self, name: &str) -> Result<Topic<T>, TopicTypeError> {
         self.inner.topics.open(name)
+    }
+
+    /// Returns the room with this name, which has only the members that join it through this system.
+    ///
+    /// `Node::presence` and `App::presence` return another room, which all nodes share.
+    #[must_use]
+    pub fn presence<V>(&self, room: impl AsRef<str>) -> Presence<V> {
+        Presence::new(self.inner.rooms.clone(), room.as_ref())
     }
 
     /// Creates a topic that [`System::topic`] does not find. Its subscriptions end with the system.

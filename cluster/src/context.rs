@@ -30,6 +30,7 @@ use crate::lane::{ControlMessage, ControlSender, LaneHost, OpenAsks, Publication
 use crate::members::Members;
 use crate::owner::Owner;
 use crate::peer::Peer;
+use crate::presence::Rooms;
 use crate::refusals::Refusals;
 use crate::registry::{CheckedActors, FollowedNames, LostEntries, Watchers};
 use crate::runtimes::Runtimes;
@@ -81,6 +82,7 @@ pub(crate) struct NodeContext {
     /// The actors that have an `on_gone` callback to remove their registry entries.
     pub(crate) on_gone: Mutex<BTreeSet<u64>>,
     pub(crate) interests: Interests,
+    pub(crate) rooms: Arc<Rooms>,
     pub(crate) backlogs: Backlogs,
     pub(crate) members: Members,
     /// Receivers of publications from other nodes, by topic. Each removes itself when it is
@@ -132,6 +134,7 @@ impl NodeContext {
             watchers: Watchers::default(),
             checked_actors: CheckedActors::new(),
             interests: Interests::new(&me, capacities.topics),
+            rooms: Rooms::new(&me),
             backlogs: Backlogs::default(),
             members: Members::new(),
             me: ArcSwap::from_pointee(me),
@@ -233,6 +236,7 @@ impl NodeContext {
 
     pub(crate) fn add_link(&self, peer: &NodeId, control: ControlSender) {
         self.interests.link_up(&self.me(), self.peer(peer), control.clone());
+        self.rooms.set_link(peer, Some(control.clone()));
         self.controls.lock().insert(peer.clone(), control);
         self.links_changed.send_modify(|changes| *changes += 1);
     }
@@ -241,6 +245,7 @@ impl NodeContext {
     pub(crate) fn remove_link(&self, peer: &NodeId, is_lost: bool) {
         self.controls.lock().remove(peer);
         deadlock::receive(&self.system, peer.name.as_str(), Vec::new());
+        self.rooms.set_link(peer, None);
         self.interests.link_down(peer, is_lost);
         self.links_changed.send_modify(|changes| *changes += 1);
     }

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{FutureExt, join};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -138,7 +139,7 @@ pub(crate) struct Links {
     link_errors: LinkErrorLog,
     /// Runs the health checks of registered actors.
     _health: AbortOnDropHandle<()>,
-    _topics: AbortOnDropHandle<()>,
+    _topics_and_rooms: AbortOnDropHandle<()>,
 }
 
 impl Actor for Coordinator {
@@ -160,6 +161,8 @@ impl Actor for Coordinator {
             let starting = Box::pin(async move { rider.start(system, me).await });
             run_on(application, starting).await.ok_or("the runtime has stopped")??;
         }
+        let topics = crate::topics::run(self.context.clone());
+        let rooms = self.context.rooms.clone().run();
         Ok(Links {
             context: self.context.clone(),
             peers,
@@ -177,7 +180,7 @@ impl Actor for Coordinator {
             farewells: Vec::new(),
             link_errors: LinkErrorLog::default(),
             _health: spawn_owned_on(application, run_health_checks(self.context.clone())),
-            _topics: spawn_owned_on(application, crate::topics::run(self.context.clone())),
+            _topics_and_rooms: spawn_owned_on(application, join(topics, rooms).map(drop)),
         })
     }
 

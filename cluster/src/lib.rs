@@ -87,6 +87,7 @@ mod node;
 mod observe;
 mod owner;
 mod peer;
+mod presence;
 mod refusals;
 pub mod registry;
 mod rider;

@@ -143,6 +143,7 @@ impl SystemBuilder {
                 detector: Detector::new(),
                 exports: RwLock::default(),
                 topics,
+                rooms: Arc::default(),
                 dead_letters,
                 stages: Default::default(),
                 stopping: AtomicBool::new(false),

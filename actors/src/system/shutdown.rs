@@ -191,6 +191,7 @@ impl System {
             tracing::warn!(target: "umbel", system = self.name(), %report, first_message, "the shutdown lost work");
         }
         self.inner.topics.close();
+        self.inner.rooms.stop();
         self.inner.stopped.send_replace(true);
         report
     }

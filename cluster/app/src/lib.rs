@@ -37,6 +37,7 @@ mod node;
 mod own_module;
 #[cfg(feature = "ownership")]
 mod owned;
+mod presence;
 mod process;
 #[cfg(feature = "durable")]
 mod projections;

@@ -6,7 +6,7 @@ use umbel_protocol::{Control, LinkEnd, LinkId, PeersInput, Reason, RegistryInput
 
 use super::Turn;
 use crate::lane::{ControlMessage, ControlSender, LaneHost};
-use crate::observe;
+use crate::{observe, presence};
 
 impl Turn<'_> {
     pub(super) fn control(&mut self, id: LinkId, message: ControlMessage) {
@@ -27,6 +27,16 @@ impl Turn<'_> {
             {
                 context.observer_packet(&from, &packet);
                 return self.stepped(id, Ok(()));
+            }
+            ControlMessage::Packet(extension, packet)
+                if extension.as_str() == presence::EXTENSION =>
+            {
+                return match context.rooms.heard(&from, &packet) {
+                    Ok(()) => self.stepped(id, Ok(())),
+                    Err(why) => {
+                        self.step(PeersInput::LinkDown { link: id, why: LinkEnd::Violation(why) })
+                    }
+                };
             }
             ControlMessage::Packet(extension, packet) => {
                 self.links.extensions.heard(&from, &extension, packet);
