@@ -8,7 +8,7 @@ mod state;
 
 use std::any::Any;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::Waker;
 
@@ -21,6 +21,7 @@ pub(crate) use self::dependents::TaskGuard;
 pub(crate) use self::grace::Grace;
 pub(crate) use self::piped::{Work, WorkGuard};
 pub(crate) use self::state::{Event, Phase, Request, State};
+use crate::live::Origin;
 use crate::mailbox::gate::Gate;
 use crate::mailbox::progress::Progress;
 use crate::slot::AnySlot;
@@ -32,6 +33,8 @@ use crate::watch::Exit;
 #[repr(C)]
 pub(crate) struct Lifecycle {
     state: AtomicU8,
+    /// True if the dependents have an origin. It spares the tasks of other actors the lock.
+    has_origin: AtomicBool,
     pub(crate) progress: Progress,
     /// The actor's own cell in ractor, or that of its nearest ancestor which has one.
     pub(crate) cell: Option<ActorCell>,
@@ -77,6 +80,7 @@ impl Lifecycle {
     ) -> Self {
         Self {
             state: AtomicU8::new(0),
+            has_origin: AtomicBool::new(false),
             progress: Progress::default(),
             gate: Gate::new(capacity),
             cell,
@@ -118,7 +122,16 @@ impl Lifecycle {
     /// Records the reason of the end, unless there is one already. Returns the one that holds.
     pub(crate) fn set_exit(&self, why: Exit) -> Exit {
         let why = why.cut();
-        self.inner.lock().exit.get_or_insert(why).clone()
+        let exit = self.inner.lock().exit.get_or_insert(why).clone();
+        if let Some(origin) = self.existing_origin() {
+            origin.end();
+        }
+        exit
+    }
+
+    #[inline]
+    fn existing_origin(&self) -> Option<Arc<Origin>> {
+        self.has_origin.load(Ordering::Acquire).then(|| self.read(|it| it.origin.clone()))?
     }
 
     /// Returns the reason of a failure that was recorded.
@@ -142,6 +155,21 @@ impl Lifecycle {
 }
 
 impl dyn AnyIncarnation {
+    /// Returns the origin of the incarnation's feeds. It ends as soon as the exit is known.
+    pub(crate) fn origin(self: Arc<Self>) -> Arc<Origin> {
+        let lifecycle = self.lifecycle();
+        let Inner { exit, dependents, .. } = &mut *lifecycle.inner.lock();
+        let origin = dependents.get_or_insert_default().origin.get_or_insert_with(|| {
+            let origin = Origin::of_actor(Arc::downgrade(&self));
+            if exit.is_some() {
+                origin.end();
+            }
+            lifecycle.has_origin.store(true, Ordering::Release);
+            Arc::new(origin)
+        });
+        origin.clone()
+    }
+
     /// Fails the incarnation after its current message, for a reason outside its hooks.
     pub(crate) fn fail(&self, why: String) {
         self.lifecycle().set_exit(Exit::Failed(why));

@@ -2,13 +2,21 @@
 
 mod error;
 mod feed;
+mod origin;
 mod position;
 pub(crate) mod presence;
 mod progress;
 mod recorded;
+mod remote;
+mod source;
+
+#[doc(no_inline)]
+pub use futures_util::{Stream, StreamExt, stream};
 
 pub use self::error::FeedError;
 pub use self::feed::Feed;
+#[doc(hidden)]
+pub use self::origin::Origin;
 pub use self::position::{Position, Start};
 pub use self::presence::{Change, Member, MemberId, Presence};
 #[doc(hidden)]

@@ -3,6 +3,7 @@
 //!
 //! Programs that run on one machine do not need this module.
 
+mod link;
 mod nowhere;
 
 use std::any::Any;
@@ -17,6 +18,8 @@ use thiserror::Error;
 use tokio::time::Instant;
 use umbel_derive::DebugAsDisplay;
 
+#[doc(hidden)]
+pub use self::link::Link;
 pub(crate) use self::nowhere::Nowhere;
 use crate::codec::{EncodeError, Limits, pass};
 pub use crate::mailbox::envelope::{Charge, Credit, current_trace, published};
@@ -78,6 +81,12 @@ pub trait Wire: Send + Sync {
     /// Returns the part of the node that runs owned actors, if it has one.
     #[doc(hidden)]
     fn owner(&self) -> Option<Arc<dyn Any + Send + Sync>> {
+        None
+    }
+
+    /// Returns the link, if the message has one receiver on a node.
+    #[doc(hidden)]
+    fn link(&self) -> Option<Link> {
         None
     }
 
@@ -150,6 +159,12 @@ pub trait Route: Send + Sync + 'static {
 
     /// Watches an actor of that node.
     fn watch(&self, to: &ActorPath) -> Watch;
+
+    /// Returns the system of this node.
+    #[doc(hidden)]
+    fn system(&self) -> Option<&crate::System> {
+        None
+    }
 
     /// Returns whether a link to the node is up.
     #[doc(hidden)]

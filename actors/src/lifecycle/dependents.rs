@@ -18,6 +18,7 @@ use super::cycles::Awaited;
 use super::piped::Piped;
 use super::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::address::AddressKey;
+use crate::live::Origin;
 use crate::slot::{AnySlot, while_draining};
 
 /// Time that the children of an actor have to stop, from the last message that one of them has taken.
@@ -35,6 +36,7 @@ pub(super) struct Dependents {
     tasks: BTreeMap<TaskKey, Option<AbortHandle>>,
     tasks_spawned: u64,
     pub(super) piped: Piped,
+    pub(super) origin: Option<Arc<Origin>>,
     /// The waits of the running hook.
     pub(super) awaited: Vec<Awaited>,
     /// The number of start hooks that wait for room in this mailbox, directly or through others.
@@ -199,10 +201,13 @@ impl<F: Future<Output = ()>> Future for Task<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.project();
-        if let Err(panic) = ready!(this.work.poll(cx)) {
-            let text = contained::panic_text(panic);
-            this.guard.owner.fail(format!("a task of the actor panicked: {text}"));
-        }
-        Poll::Ready(())
+        let origin = this.guard.owner.lifecycle().existing_origin();
+        Origin::run(origin.as_ref(), || {
+            if let Err(panic) = ready!(this.work.poll(cx)) {
+                let text = contained::panic_text(panic);
+                this.guard.owner.fail(format!("a task of the actor panicked: {text}"));
+            }
+            Poll::Ready(())
+        })
     }
 }

@@ -1,5 +1,7 @@
 //! The reasons why a feed ends early.
 
+use std::fmt::Display;
+
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
@@ -34,4 +36,18 @@ pub enum FeedError {
         /// The error of the decoder.
         why: String,
     },
+}
+
+impl FeedError {
+    pub(super) fn interrupted(why: impl Display) -> Self {
+        Self::Interrupted(why.to_string())
+    }
+
+    pub(super) fn failed(why: impl Display) -> Self {
+        Self::Failed(why.to_string())
+    }
+
+    pub(super) fn panicked(text: String) -> Self {
+        Self::Failed(format!("its stream or an item has panicked: {text}"))
+    }
 }

@@ -10,11 +10,12 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use tokio::sync::watch;
 use umbel_actors::__private::owned::{Locator, Stamp};
 use umbel_actors::codec::{self, EncodeError, Limits};
 use umbel_actors::wire::{
-    self, ActorPath, Answers, Deliver, Encode, Imported, Pending, RouteError, Unanswered, Wire,
-    WireError,
+    self, ActorPath, Answers, Deliver, Encode, Imported, Link, Pending, RouteError, Unanswered,
+    Wire, WireError,
 };
 use umbel_actors::{TraceContext, Traces};
 
@@ -55,6 +56,10 @@ pub(crate) struct DataLane {
     pub(crate) bulk: Bulk,
     /// The number of running lanes that can carry answers: this one and the bulk lane.
     running_lanes: AtomicUsize,
+    /// Becomes `true` when the last of those has stopped.
+    is_lost: watch::Sender<bool>,
+    /// The payload size up to which no message uses the bulk lane.
+    small_bytes_max: usize,
     pub(super) traces: Option<Arc<dyn Traces>>,
     peer_shuts_down_first: AtomicBool,
 }
@@ -112,6 +117,8 @@ impl DataLane {
             limits: Limits::default(),
             bulk: Bulk::new(me.clone(), bounds),
             running_lanes: AtomicUsize::new(0),
+            is_lost: watch::Sender::new(false),
+            small_bytes_max: bounds.bulk_bytes_min.min(bounds.frame_bytes_max / 2),
             peer_shuts_down_first: AtomicBool::new(false),
         })
     }
@@ -411,6 +418,7 @@ impl Drop for RunningGuard {
         if self.0.running_lanes.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.own_asks.fail_all(&Unanswered::LinkLost(self.0.peer.to_string()));
             self.0.peers_asks.cancel_all();
+            self.0.is_lost.send_replace(true);
         }
     }
 }
@@ -439,6 +447,11 @@ impl Wire for DataLane {
 
     fn locate(&self, path: &ActorPath) -> Option<Arc<Locator>> {
         self.host.locate(path)
+    }
+
+    fn link(&self) -> Option<Link> {
+        let (system, runtime) = self.host.application()?;
+        Some(Link::new(system, runtime, self.is_lost.subscribe(), self.small_bytes_max))
     }
 
     fn expect_answer(&self, pending: Arc<dyn Pending>) -> Result<u64, WireError> {

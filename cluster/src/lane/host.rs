@@ -3,10 +3,11 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use tokio::runtime::Handle;
 use umbel_actors::__private::owned::Locator;
 use umbel_actors::codec::Limits;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
-use umbel_actors::{DeadLetter, Traces};
+use umbel_actors::{DeadLetter, System, Traces};
 
 use super::frame::Place;
 use crate::fences::Fences;
@@ -26,6 +27,11 @@ pub(crate) trait LaneHost: Send + Sync + 'static {
 
     /// Returns the part of the node that runs owned actors.
     fn owner(&self) -> Option<Arc<dyn Any + Send + Sync>> {
+        None
+    }
+
+    /// Returns the node's system, and the runtime for code of the user.
+    fn application(&self) -> Option<(System, Handle)> {
         None
     }
 
