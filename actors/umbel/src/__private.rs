@@ -15,7 +15,7 @@ pub use umbel_actors::__report as report;
 
 #[cfg(all(feature = "durable", feature = "services"))]
 pub use self::served::serve;
-pub use self::stored::{IsHandle, IsNoHandle, Stored};
+pub use self::stored::{IsFeed, IsHandle, IsNoHandle, Stored};
 use crate::methods::serde::Serialize;
 use crate::methods::serde::de::DeserializeOwned;
 

@@ -17,6 +17,7 @@ mod rules;
 mod service;
 mod spans;
 mod spelling;
+mod streams;
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};

@@ -1,9 +1,11 @@
 //! The warning about a handle in a call of a durable actor. A handle has serde's traits, but only for a link.
+//! The same test finds a feed, which is an error.
 //!
 //! Generated code calls `Stored::<T>::umbel_store()`. The compiler prefers the inherent function if its bound holds.
 
 use std::marker::PhantomData;
 
+use umbel_actors::live::Feed;
 use umbel_actors::{Address, Message, Recipient};
 
 /// An argument or an answer of a durable actor.
@@ -25,8 +27,23 @@ impl<T: IsHandle> Stored<T> {
     pub fn umbel_store() {}
 }
 
+/// A feed, or a usual container of one.
+pub trait IsFeed {}
+
+impl<T> IsFeed for Feed<T> {}
+impl<T: IsFeed> IsFeed for Option<T> {}
+impl<T: IsFeed, E> IsFeed for Result<T, E> {}
+
+impl<T: IsFeed> Stored<T> {
+    /// True for a feed.
+    pub const UMBEL_IS_FEED: bool = true;
+}
+
 /// The choice for all other types.
 pub trait IsNoHandle {
+    /// True for a feed.
+    const UMBEL_IS_FEED: bool = false;
+
     /// Causes no warning.
     fn umbel_store() {}
 }

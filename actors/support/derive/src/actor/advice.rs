@@ -9,7 +9,7 @@ use syn::{Error, Ident, Signature, Type};
 use super::block::Block;
 use super::method::typed;
 use super::spans::at;
-use super::{quiet, spelling};
+use super::{quiet, spelling, streams};
 
 /// A method that cannot be a message. The handle has it nevertheless, so that its calls cause no errors.
 pub(super) struct Rejected {
@@ -65,7 +65,11 @@ pub(super) fn checks(block: &Block) -> TokenStream {
         }
         checks.extend(check("Sent", answer));
         checks.extend(has_serde.then(|| check(encoded, answer)));
-        quote!(const _: () = { fn check #of (#checks) #such {} };)
+        let declared = if method.takes_reply() { answer } else { &method.output };
+        let refusal = streams::obstacle(&block.options, method.is_local())
+            .filter(|_| block.generics.params.is_empty())
+            .and_then(|why| streams::refuse_feed(declared, why));
+        quote!(#refusal const _: () = { fn check #of (#checks) #such {} };)
     });
     // A macro cannot see a second block. The compiler first prints the name that both define in one module, or
     // else the trait that both implement.

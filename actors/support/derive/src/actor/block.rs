@@ -16,6 +16,7 @@ use super::marks::Marks;
 use super::method::{Method, typed};
 use super::options::Options;
 use super::spelling::{self, Host};
+use super::streams;
 
 pub(super) struct Block {
     pub(super) form: Form,
@@ -35,6 +36,8 @@ pub(super) struct Block {
     pub(super) constant: Option<ImplItem>,
     /// The constant `FORMAT` and the function `upgrade`, which belong in `impl Durable`.
     pub(super) of_format: Vec<ImplItem>,
+    /// True if a method may create a feed, so that all methods run in the scope of an `Origin`.
+    pub(super) has_feeds: bool,
 }
 
 pub(super) enum Form {
@@ -59,6 +62,7 @@ impl Block {
                 return None;
             }
         };
+        block.has_feeds |= block.options.durable.is_none() && streams::mentions(item, "Feed");
         block.check_options(mistakes);
         block.check_names(mistakes);
         for parameter in block.generics.clone().type_params().map(|it| &it.ident) {
@@ -89,6 +93,7 @@ impl Block {
             host,
             constant,
             of_format,
+            has_feeds: false,
         }
     }
 
@@ -146,9 +151,14 @@ impl Block {
                     if item.trait_.is_some() {
                         mistakes.keep(block.need_contexts(&it.sig));
                         marks.any().inspect(|it| mistakes.add(it, "write this in the trait"));
+                        block.has_feeds |= borrows_self(&it.sig) && streams::constrain(&mut it.sig);
                     } else if is_visible && borrows_self(&it.sig) {
                         let method = (&*it.attrs, &it.vis, &it.sig);
                         block.add(method, marks, Some(&item.self_ty));
+                        if streams::constrain(&mut it.sig) {
+                            block.has_feeds = true;
+                            streams::require_send(&mut it.sig, &block.generics);
+                        }
                         // A message needs `pub` and `self`, and its arguments cannot borrow.
                         if matches!(it.vis, Visibility::Public(_)) {
                             it.attrs.push(parse_quote!(#[allow(unreachable_pub)]));
@@ -200,6 +210,11 @@ impl Block {
                     .add(&it.sig.ident, "this is the name of a hook: write it in the `impl` block");
             } else if borrows_self(&it.sig) {
                 block.add((&it.attrs, &item.vis, &it.sig), marks, None);
+                if streams::constrain(&mut it.sig) {
+                    block.has_feeds = true;
+                    let is_sized = parse_quote!(Self: ::core::marker::Sized);
+                    it.sig.generics.make_where_clause().predicates.push(is_sized);
+                }
             }
             if it.default.is_some()
                 && it.sig.asyncness.is_some()
@@ -220,7 +235,15 @@ impl Block {
     ) {
         let (.., signature) = function;
         match self.need_contexts(signature).and_then(|()| Method::read(function, marks, actor)) {
-            Ok(method) => self.methods.push(method),
+            Ok(method) => {
+                match method.stream_depth.and(streams::obstacle(&self.options, method.is_local())) {
+                    Some(text) => {
+                        let why = syn::Error::new_spanned(&signature.output, text);
+                        self.rejected.push(Rejected::new(signature, why));
+                    }
+                    None => self.methods.push(method),
+                }
+            }
             Err(why) => self.rejected.push(Rejected::new(signature, why)),
         }
     }

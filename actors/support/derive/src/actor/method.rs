@@ -13,7 +13,7 @@ use super::block::Block;
 use super::marks::Marks;
 use super::options;
 use super::spans::at;
-use super::spelling;
+use super::{spelling, streams};
 
 pub(super) struct Method {
     pub(super) ident: Ident,
@@ -28,8 +28,10 @@ pub(super) struct Method {
     pub(super) parameters: Vec<Parameter>,
     /// The type of the answer: the return type, or that in the reply.
     pub(super) answer: Type,
-    /// The declared return type.
+    /// The declared return type, with a feed in place of an `impl Stream`.
     pub(super) output: Type,
+    /// The number of types around that stream, if there is one.
+    pub(super) stream_depth: Option<usize>,
     /// True if the answer has the name of a `Result`.
     is_fallible: bool,
     /// The function from the returned value to the answer, if their types may differ.
@@ -66,10 +68,11 @@ impl Method {
             let text = "a message cannot be generic: name the types, or make the actor generic";
             return Err(Error::new_spanned(&signature.generics, text));
         }
-        let output = match &signature.output {
+        let mut output = match &signature.output {
             ReturnType::Default => parse_quote_spanned!(signature.ident.span()=> ()),
             ReturnType::Type(_, output) => spelling::without_self(output, subject)?,
         };
+        let stream_depth = streams::replace(&mut output)?;
         spelling::check_owned(&output, "an answer")?;
         let (mut parameters, mut reply) = (Vec::new(), None);
         for (input, attributes) in typed(signature).zip(&marks.parameters) {
@@ -103,6 +106,7 @@ impl Method {
             parameters,
             is_fallible: spelling::is_result(reply.as_ref().unwrap_or(&output)),
             conversion: None,
+            stream_depth,
             answer: reply.unwrap_or_else(|| output.clone()),
             output,
         })
@@ -167,8 +171,20 @@ impl Method {
         let ident = &self.ident;
         let (span, function) = (ident.span(), at(ident.span(), quote!(#owner::#ident)));
         let actor = at(span, actor);
-        let call =
-            awaited(self.is_async, span, quote_spanned!(span=> #function(#actor, #(#values),*)));
+        let call = quote_spanned!(span=> #function(#actor, #(#values),*));
+        let origin = quote_spanned!(span=> ::umbel::live::Origin);
+        let call = match (block.has_feeds, self.is_async) {
+            (false, _) => call,
+            (true, false) => {
+                quote_spanned!(span=> #origin::run(#origin::current().as_ref(), || #call))
+            }
+            (true, true) => quote_spanned!(span=> #origin::scope(#origin::current(), #call)),
+        };
+        let call = awaited(self.is_async, span, call);
+        let call = match self.stream_depth {
+            Some(depth) => streams::convert(&call, depth, span),
+            None => call,
+        };
         let call = match &self.conversion {
             Some(convert) => quote_spanned!(span=> #convert(#call)),
             None => call,
