@@ -217,7 +217,7 @@ impl NodeContext {
             table.peers.retain(|_, peer| peer.strong_count() > 0);
             table.sweep_at = 2 * table.peers.len();
         }
-        let peer = Peer::new(id.clone());
+        let peer = Peer::new(id.clone(), self.system.clone());
         table.peers.insert(id.clone(), Arc::downgrade(&peer));
         peer
     }

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use umbel_actors::wire::{ActorPath, Encode, Route, RouteError, Wire};
-use umbel_actors::{Exit, Watch};
+use umbel_actors::{Exit, System, Watch};
 use umbel_protocol::{LinkId, NodeId};
 
 use crate::lane::{ControlSender, DataLane, OpenAsks, Target, Unsent};
@@ -20,6 +20,8 @@ pub(crate) const WATCHES_MAX: usize = 1 << 16;
 /// to it.
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
+    /// The system of this node.
+    system: System,
     link: ArcSwapOption<PeerLink>,
     /// How long the current link has had no room for publications.
     pub(crate) stalls: Mutex<Stalls>,
@@ -35,8 +37,8 @@ pub(crate) struct PeerLink {
 }
 
 impl Peer {
-    pub(crate) fn new(id: NodeId) -> Arc<Self> {
-        Arc::new(Self { id, link: ArcSwapOption::empty(), stalls: Mutex::default() })
+    pub(crate) fn new(id: NodeId, system: System) -> Arc<Self> {
+        Arc::new(Self { id, system, link: ArcSwapOption::empty(), stalls: Mutex::default() })
     }
 
     pub(crate) fn set_link(&self, link: PeerLink) {
@@ -101,6 +103,10 @@ impl Route for Peer {
     fn room(&self, to: &ActorPath) -> BoxFuture<'_, ()> {
         let target = Target::Actor(to.actor);
         Box::pin(async move { self.room(&target).await })
+    }
+
+    fn system(&self) -> Option<&System> {
+        Some(&self.system)
     }
 
     fn is_linked(&self) -> bool {

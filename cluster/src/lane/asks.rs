@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
+use umbel_actors::__private::FAR_OFF;
 use umbel_actors::wire::{Pending, Unanswered};
 
 /// The maximum number of pending asks over one lane, in each direction.
@@ -14,6 +15,9 @@ use umbel_actors::wire::{Pending, Unanswered};
 /// The lower 32 bits of a correlation id are a slot below this number, the upper 32 bits are the
 /// slot's generation. A late answer has an old generation and matches no ask.
 pub(crate) const ASKS_MAX: usize = 1 << 16;
+
+/// The maximum number of standing asks among those of this node.
+const STANDING_MAX: usize = ASKS_MAX / 2;
 
 /// The number of pending asks over the link with one node. At most 65,536 in each direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -23,6 +27,42 @@ pub struct OpenAsks {
     pub ours: usize,
     /// Asks from the other node to this node, without those that it cancelled.
     pub theirs: usize,
+}
+
+/// The numbers of the pending asks in one direction.
+///
+/// A *standing* ask waits for an event, such as a change of a watched actor. It is no work that a node
+/// must finish before it leaves. Its mark is a deadline that no other ask can have.
+struct Counts {
+    ordinary: AtomicUsize,
+    standing: AtomicUsize,
+    standing_after: Instant,
+}
+
+impl Default for Counts {
+    fn default() -> Self {
+        Self {
+            ordinary: 0.into(),
+            standing: 0.into(),
+            standing_after: Instant::now() + 2 * FAR_OFF,
+        }
+    }
+}
+
+impl Counts {
+    fn is_standing(&self, until: Option<Instant>) -> bool {
+        until > Some(self.standing_after)
+    }
+
+    /// Returns the count to which an ask with this deadline belongs.
+    fn of(&self, until: Option<Instant>) -> &AtomicUsize {
+        if self.is_standing(until) { &self.standing } else { &self.ordinary }
+    }
+
+    fn clear(&self) {
+        self.ordinary.store(0, Ordering::Relaxed);
+        self.standing.store(0, Ordering::Relaxed);
+    }
 }
 
 fn slot_of(correlation: u64) -> usize {
@@ -41,7 +81,7 @@ fn generation_of(correlation: u64) -> u32 {
 #[derive(Default)]
 pub(crate) struct OwnAsks {
     table: Mutex<Table>,
-    open: AtomicUsize,
+    open: Counts,
     /// The number of asks that were cancelled since the lane opened.
     cancelled: AtomicU64,
 }
@@ -70,6 +110,12 @@ impl OwnAsks {
             pending.fail(why);
             return Some(u64::MAX);
         }
+        let until = pending.until();
+        if self.open.is_standing(until)
+            && self.open.standing.load(Ordering::Relaxed) >= STANDING_MAX
+        {
+            return None;
+        }
         let slot = match table.free.pop() {
             Some(slot) => slot,
             None if table.slots.len() < ASKS_MAX => {
@@ -78,7 +124,7 @@ impl OwnAsks {
             }
             None => return None,
         };
-        self.open.fetch_add(1, Ordering::Relaxed);
+        self.open.of(until).fetch_add(1, Ordering::Relaxed);
         let entry = &mut table.slots[slot as usize];
         entry.pending = Some(pending);
         Some(correlation_of(entry.generation, slot as usize))
@@ -97,7 +143,7 @@ impl OwnAsks {
         }
         let pending = entry.pending.take()?;
         entry.generation = entry.generation.wrapping_add(1);
-        self.open.fetch_sub(1, Ordering::Relaxed);
+        self.open.of(pending.until()).fetch_sub(1, Ordering::Relaxed);
         table.free.push(slot_of(correlation) as u32);
         Some(pending)
     }
@@ -138,7 +184,7 @@ impl OwnAsks {
         let pending: Vec<_> = {
             let mut table = self.table.lock();
             table.closed = Some(why.clone());
-            self.open.store(0, Ordering::Relaxed);
+            self.open.clear();
             table.free.clear();
             table.slots.drain(..).filter_map(|slot| slot.pending).collect()
         };
@@ -147,8 +193,13 @@ impl OwnAsks {
         }
     }
 
+    pub(crate) fn is_full(&self) -> bool {
+        self.len() + self.open.standing.load(Ordering::Relaxed) >= ASKS_MAX
+    }
+
+    /// Returns the number of pending asks, without the standing ones.
     pub(crate) fn len(&self) -> usize {
-        self.open.load(Ordering::Relaxed)
+        self.open.ordinary.load(Ordering::Relaxed)
     }
 }
 
@@ -157,7 +208,7 @@ impl OwnAsks {
 #[derive(Default)]
 pub(crate) struct PeersAsks {
     table: Mutex<PeersTable>,
-    open: AtomicUsize,
+    open: Counts,
 }
 
 #[derive(Default)]
@@ -218,10 +269,11 @@ impl PeersAsks {
             }
         }
         *entry = new;
+        self.open.of(until).fetch_add(1, Ordering::Relaxed);
         if !old.open {
-            self.open.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         }
+        self.open.of(old.until).fetch_sub(1, Ordering::Relaxed);
         // The peer has cancelled the previous ask of this slot, but its cancel frame has not
         // arrived yet: the peer frees a slot before the frame is ordered with those of its other
         // threads.
@@ -253,8 +305,9 @@ impl PeersAsks {
 
     fn take(&self, correlation: u64) -> Option<Option<CancelCallback>> {
         let mut table = self.table.lock();
-        table.find(correlation)?.open = false;
-        self.open.fetch_sub(1, Ordering::Relaxed);
+        let slot = table.find(correlation)?;
+        slot.open = false;
+        self.open.of(slot.until).fetch_sub(1, Ordering::Relaxed);
         Some(table.on_cancel.remove(&correlation))
     }
 
@@ -276,7 +329,7 @@ impl PeersAsks {
             let mut table = self.table.lock();
             table.closed = true;
             table.slots = Vec::new();
-            self.open.store(0, Ordering::Relaxed);
+            self.open.clear();
             std::mem::take(&mut table.on_cancel)
         };
         for callback in on_cancel.into_values() {
@@ -285,7 +338,7 @@ impl PeersAsks {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.open.load(Ordering::Relaxed)
+        self.open.ordinary.load(Ordering::Relaxed)
     }
 }
 

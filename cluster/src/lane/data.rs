@@ -203,7 +203,7 @@ impl DataLane {
         let too_many = Cell::new(false);
         let mut encode = |buffer: &mut Vec<u8>, max: usize| {
             let encoded = encode(buffer, max);
-            too_many.set(encoded.is_err() && self.own_asks.len() >= ASKS_MAX);
+            too_many.set(encoded.is_err() && self.own_asks.is_full());
             encoded
         };
         let cancelled = self.own_asks.cancelled();
