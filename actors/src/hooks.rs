@@ -12,6 +12,7 @@ use umbel_supervision::__private::contained;
 
 use crate::lifecycle::{AnyIncarnation, Lifecycle};
 use crate::mailbox::envelope::Taker;
+use crate::methods::watchers::Watchers;
 use crate::owned::{Grant, LEASE_LOST};
 use crate::slot::{AnySlot, SlotHead};
 use crate::system::System;
@@ -28,8 +29,8 @@ pub(crate) struct HookContext {
     owns_timers: AtomicBool,
     /// True if timers to other actors are included.
     owns_all_timers: AtomicBool,
-    /// True if the code is not a hook, but one of the actor's [entities](crate::owned::FencingScope).
-    is_entity: bool,
+    /// The watchers of the actor's [entities](crate::owned::FencingScope), if the code is one of those and no hook.
+    pub(crate) entities: Option<Arc<Watchers>>,
 }
 
 scoped_tls::scoped_thread_local!(static CURRENT: HookContext);
@@ -42,12 +43,12 @@ impl HookContext {
     ) -> Self {
         let grant = slot.head().grant.get().map(|it| (it.clone(), it.lease.add_user()));
         let (owns_timers, owns_all_timers) = (AtomicBool::new(true), AtomicBool::new(false));
-        Self { system, slot, incarnation, grant, owns_timers, owns_all_timers, is_entity: false }
+        Self { system, slot, incarnation, grant, owns_timers, owns_all_timers, entities: None }
     }
 
     pub(crate) fn for_entities(&self) -> Self {
         let (system, slot) = (self.system.clone(), self.slot.clone());
-        Self { is_entity: true, ..Self::new(system, slot, self.incarnation.clone()) }
+        Self { entities: Some(Arc::default()), ..Self::new(system, slot, self.incarnation.clone()) }
     }
 
     /// Runs `part` in this context, without any check.
@@ -118,7 +119,7 @@ impl HookContext {
 /// Passes the context of the hook that runs on this thread to `read`.
 #[inline]
 pub(crate) fn with<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
-    with_any(|current| (!current.is_entity).then(|| read(current)))?
+    with_any(|current| current.entities.is_none().then(|| read(current)))?
 }
 
 /// Passes the context of the hook or the entity that runs on this thread to `read`.
@@ -176,7 +177,7 @@ pub(crate) fn taker() -> Option<Taker> {
 
 /// Returns the id of the actor whose entity is running on this thread.
 pub(crate) fn worker_of_entity() -> Option<u64> {
-    with_any(|current| current.is_entity.then(|| current.slot.head().id))?
+    with_any(|current| current.entities.is_some().then(|| current.slot.head().id))?
 }
 
 /// Returns the identity under which an incarnation takes requests.

@@ -135,6 +135,7 @@ pub mod __private {
         pub use crate::mailbox::caller::Caller;
         pub use crate::mailbox::ractor_mailbox::{pack, unpack};
         pub use crate::message::{Codec, CrossesNodes, codec};
+        pub use crate::methods::watchers::{Access, Registration, Watchers};
         pub use ractor;
     }
 

@@ -5,6 +5,7 @@ use serde::de::DeserializeOwned;
 
 use crate::codec::{self, DecodeError, EncodeError, Limits};
 use crate::mailbox::caller::Caller;
+use crate::methods::watchers::Access;
 
 /// A message that an actor handles. Derive it with `#[derive(Message)]`.
 ///
@@ -77,6 +78,13 @@ pub trait Message: ractor::Message {
     #[inline]
     fn method_of(_: &Self) -> Option<usize> {
         None
+    }
+
+    /// Returns the meaning of a message for the watches of its actor. Only an actor with methods has any.
+    #[doc(hidden)]
+    #[inline]
+    fn access_of_message(_: &Self) -> Access<'_> {
+        Access::Reads
     }
 
     /// Records the epoch of the holder to which the message is about to be sent.

@@ -26,6 +26,8 @@ pub(crate) mod route;
 mod routed_ask;
 mod target;
 mod timers;
+pub(crate) mod watch;
+pub(crate) mod watchers;
 
 pub use serde;
 
@@ -43,4 +45,5 @@ pub use self::returns::{AnswerOf, ErrOf, Fallible, HookResult, MethodError, OkOf
 pub use self::route::{IntoKey, Keyed};
 pub use self::target::Target;
 pub use self::timers::Timed;
+pub use self::watch::Watchable;
 pub use crate::message::Encodable;

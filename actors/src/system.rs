@@ -25,6 +25,7 @@ use crate::lifecycle::Grace;
 use crate::live::presence::{Hub, Presence};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
+use crate::methods::watch::Table;
 use crate::slot::{AnySlot, Place, Slot, SlotHead, SlotOwner};
 use crate::topic::{Subscription, Topic, TopicTable, TopicTypeError};
 use crate::trace::Traces;
@@ -91,6 +92,7 @@ struct Inner {
     names: Mutex<BTreeMap<Arc<str>, Arc<dyn AnySlot>>>,
     exports: RwLock<HashMap<u64, Arc<dyn Deliver>>>,
     topics: TopicTable,
+    watches: Table,
     rooms: Arc<Hub>,
     dead_letters: Topic<DeadLetter>,
     stages: Stages,
@@ -152,6 +154,10 @@ impl System {
     #[must_use]
     pub fn buggify(&self, point: &'static str) -> bool {
         self.inner.points.strikes(point)
+    }
+
+    pub(crate) fn watches(&self) -> &Table {
+        &self.inner.watches
     }
 
     pub(crate) fn detector(&self) -> &Detector {

@@ -1,12 +1,18 @@
 //! The methods of an address that end its actor, or wait for its end.
 
 use std::any::TypeId;
+use std::future::pending;
 
+use futures_util::future::BoxFuture;
+
+use super::sending::Destination;
 use super::{Address, Target};
 use crate::lifecycle::{AnyIncarnation, Request};
 use crate::message::Message;
+use crate::named::Purpose;
 use crate::owned::Location;
 use crate::slot::{Slot, SlotHead};
+use crate::system::System;
 use crate::watch::{Exit, Watch};
 
 impl<M: Message> Address<M> {
@@ -39,6 +45,23 @@ impl<M: Message> Address<M> {
                 let _ =
                     owned.location.subscribe().wait_for(|it| matches!(it, Location::Gone)).await;
             }
+        }
+    }
+
+    /// Returns a future that waits until the address leads to another holder or instance than now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn until_moved(&self) -> BoxFuture<'static, ()> {
+        until_moved(self.destination())
+    }
+
+    /// Returns the system from which the address sends, if that still exists.
+    pub(crate) fn system(&self) -> Option<System> {
+        match &self.target {
+            Target::Local(slot) => slot.head.system.upgrade(),
+            Target::Remote(remote) => remote.route.system().cloned(),
+            Target::Owned(owned) => Some(owned.system.clone()),
+            Target::Named(named) => Some(named.system.clone()),
         }
     }
 
@@ -90,5 +113,30 @@ impl<M: Message> Address<M> {
     #[must_use]
     pub fn is_restarting(&self) -> bool {
         self.slot().is_some_and(|slot| slot.is_restarting())
+    }
+}
+
+fn until_moved(to: Destination<'_>) -> BoxFuture<'static, ()> {
+    match to {
+        Destination::Fixed(_) => Box::pin(pending()),
+        Destination::Owned(owned) => {
+            let epoch = |location: &Location| match location {
+                Location::At(placement) => Some(placement.epoch()),
+                _ => None,
+            };
+            let owned = owned.clone();
+            let known = epoch(&owned.get());
+            Box::pin(async move {
+                let is_other = |it: &Location| epoch(it).is_some_and(|it| Some(it) != known);
+                let _ = owned.location.subscribe().wait_for(is_other).await;
+            })
+        }
+        Destination::Named(named) => {
+            let named = named.clone();
+            let known = named.instance(Purpose::Look);
+            Box::pin(async move {
+                named.other_than(known.as_ref(), Purpose::Look).await;
+            })
+        }
     }
 }

@@ -67,6 +67,10 @@ impl Lifecycle {
     pub(crate) fn mark_as_pool(&self) {
         self.change(|it| it.is_pool = true);
     }
+
+    pub(crate) fn is_pool(&self) -> bool {
+        self.read(|it| it.is_pool)
+    }
 }
 
 /// Records that a hook of `sender` waits to send a message, until the future is dropped. Returns

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::hooks;
 use crate::lifecycle::{AnyIncarnation, Phase};
+use crate::owned::FencingScope;
 
 /// The incarnation that has created a feed. It distinguishes a complete stream from one whose sender was dropped
 /// with that incarnation.
@@ -51,7 +52,9 @@ impl Origin {
     pub fn current() -> Option<Arc<Self>> {
         match CURRENT.is_set() {
             true => Some(CURRENT.with(Arc::clone)),
-            false => hooks::incarnation().map(<dyn AnyIncarnation>::origin),
+            false => {
+                hooks::incarnation().map(<dyn AnyIncarnation>::origin).or_else(FencingScope::origin)
+            }
         }
     }
 

@@ -14,9 +14,11 @@ use serde::ser::{Error as _, SerializeTuple};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use self::by_name::ByName;
-use super::responder::{Caller, OtherVersion};
+use super::responder::{Caller, Evaluation, OtherVersion};
 use super::returns::name;
+use super::watchers::Signal;
 use super::{Fallible, Interface, Invocation, Method, MethodError, Responder, Returns, Value};
+use crate::ask::reply::DecodedAsks;
 use crate::codec;
 use crate::message::{Codec, Encodable, name_of};
 
@@ -29,6 +31,14 @@ const DEFAULT_BYTES_MAX: usize = 1 << 20;
 const TOLD: u8 = 0;
 const VALUE: u8 = 1;
 const FALLIBLE: u8 = 2;
+
+/// Added to the kind for the evaluation of a watch. Its last part is a pair of the reply and the signal.
+const WATCHED: u8 = 16;
+
+/// The reason for which a node refuses an unknown kind. Watches recognize older nodes by it.
+pub(super) const OTHER_KIND: &str = "the caller expects another kind of answer";
+
+const NOT_WATCHABLE: &str = "this version of the method cannot be watched";
 
 /// The encoding of an interface's calls: [`Encoding::LOCAL`] or [`Encoding::REMOTE`].
 pub struct Encoding<A: Interface>(pub(super) Option<Codec<Invocation<A>>>);
@@ -90,6 +100,13 @@ pub trait RemoteMethod<A: Interface>:
                 OtherVersion::Value(reply) => end(parts, VALUE, reply),
                 OtherVersion::Fallible(reply) => end(parts, FALLIBLE, reply),
             },
+            Caller::Watching(_) if const { !Self::ONLY_READS } => {
+                Err(S::Error::custom(NOT_WATCHABLE))
+            }
+            Caller::Watching(it) => match &*it.signal.lock() {
+                Some(signal) => end(parts, WATCHED + kind::<Self::Returns>(), &(&it.reply, signal)),
+                None => end(parts, kind::<Self::Returns>(), &it.reply),
+            },
         }
     }
 
@@ -108,7 +125,14 @@ pub trait RemoteMethod<A: Interface>:
             expected if expected == kind::<Self::Returns>() => Caller::Asked(next(&mut rest)?),
             VALUE if !Self::TAKES_REPLY => other(OtherVersion::Value(next(&mut rest)?)),
             FALLIBLE if !Self::TAKES_REPLY => other(OtherVersion::Fallible(next(&mut rest)?)),
-            _ => return Err(refusal(&"the caller expects another kind of answer")),
+            WATCHED.. if const { !Self::ONLY_READS } => return Err(refusal(&NOT_WATCHABLE)),
+            expected
+                if const { Self::ONLY_READS } && expected == WATCHED + kind::<Self::Returns>() =>
+            {
+                let (reply, Uncounted(signal)) = next(&mut rest)?;
+                Caller::Watching(Evaluation::new(reply, signal))
+            }
+            _ => return Err(refusal(&OTHER_KIND)),
         };
         Ok(arguments.call(Responder(caller)))
     }
@@ -161,6 +185,15 @@ impl<'de, A: Remote> Deserialize<'de> for Invocation<A> {
     #[inline]
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         from.deserialize_tuple(PARTS, Parts(PhantomData))
+    }
+}
+
+/// A signal. It does not count among the callers of its message, so a queue can skip that as any other ask.
+struct Uncounted(Signal);
+
+impl<'de> Deserialize<'de> for Uncounted {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        DecodedAsks::ignoring(|| Signal::deserialize(from)).map(Self)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The traits that describe an actor's methods.
 
 use super::inspection::ErrorReport;
+use super::watchers::Access;
 use super::{AnswerOf, Encoding, Invocation, Responder, Returns, Target};
 use crate::mailbox::caller::Caller;
 use crate::simple::ActorResult;
@@ -39,6 +40,13 @@ pub trait Interface: Sized + 'static {
     fn caller_of_call(_: &Self::Calls) -> Option<Caller> {
         None
     }
+
+    /// Returns the meaning of a call for the watches of its actor.
+    #[doc(hidden)]
+    #[inline]
+    fn access_of_call(_: &Self::Calls) -> Access<'_> {
+        Access::Changes
+    }
 }
 
 /// The way from a trait to its interface, implemented for `dyn Trait`. That type is not the interface
@@ -62,6 +70,10 @@ pub trait Method<A: Interface>: Sized + Send + 'static {
 
     /// True if the method gets the [`Reply`](crate::Reply), and answers by itself.
     const TAKES_REPLY: bool = false;
+
+    /// True if the method cannot change the state, so that it can be watched.
+    #[doc(hidden)]
+    const ONLY_READS: bool = false;
 
     /// The kind of its answer: a [`Value`](super::Value), or a [`Fallible`](super::Fallible) one.
     type Returns: Returns;

@@ -4,10 +4,11 @@ use std::fmt;
 
 use ractor::message::{BoxedDowncastErr, BoxedMessage};
 
+use super::watchers::Access;
 use super::{Interface, Remote};
 use crate::mailbox::caller::Caller;
 use crate::mailbox::ractor_mailbox::{pack, unpack};
-use crate::message::{Codec, CrossesNodes, Message, name_of};
+use crate::message::{Addressee, Codec, CrossesNodes, Message, name_of};
 
 /// A call of one method of `A`, as a message. `#[umbel::actor]` names it `AccountMessage` for `Account`.
 ///
@@ -24,6 +25,19 @@ impl<A: Interface> Message for Invocation<A> {
     #[inline]
     fn method_of(message: &Self) -> Option<usize> {
         Some(A::index(&message.0))
+    }
+
+    #[inline]
+    fn access_of_message(message: &Self) -> Access<'_> {
+        A::access_of_call(&message.0)
+    }
+
+    fn addressee(&self) -> Addressee {
+        match A::access_of_call(&self.0) {
+            // A watch asks again.
+            Access::Evaluates(_) => Addressee::Internal,
+            Access::Reads | Access::Changes => Addressee::Actor,
+        }
     }
 
     fn caller_of_reply(message: &Self) -> Option<Caller> {

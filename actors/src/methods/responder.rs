@@ -2,9 +2,13 @@
 
 use std::fmt::{self, Display};
 
+use parking_lot::Mutex;
+
 use super::returns::{AnswerOf, ErrOf, OkOf, name};
+use super::watchers::{Access, Signal};
 use super::{Interface, Method, Returns};
 use crate::ask::reply::Reply;
+use crate::live::FeedError;
 use crate::wire::Unanswered;
 
 /// The way back from the method `M` to its caller, if that waits for the answer.
@@ -15,6 +19,13 @@ pub(super) enum Caller<R: Returns> {
     Asked(Reply<R::Answer>),
     /// Boxed to keep all other calls small.
     Other(Box<OtherVersion<R::Ok, R::Err>>),
+    Watching(Box<Evaluation<R::Answer>>),
+}
+
+/// The replies of an ask that a watch has made.
+pub(super) struct Evaluation<T> {
+    pub(super) reply: Reply<T>,
+    pub(super) signal: Mutex<Option<Signal>>,
 }
 
 /// A caller whose version of the method differs from ours in whether it returns a `Result`.
@@ -37,6 +48,18 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
                 }
             }
             Caller::Other(caller) => caller.send(M::Returns::split(answer)),
+            Caller::Watching(evaluation) => evaluation.into_reply().send(answer),
+        }
+    }
+
+    /// Returns the meaning of the call for watches, if its method only reads.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn __access(&self) -> Access<'_> {
+        match &self.0 {
+            Caller::Watching(evaluation) => Access::Evaluates(&evaluation.signal),
+            _ => Access::Reads,
         }
     }
 
@@ -52,7 +75,7 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
     pub fn __caller(&self) -> Option<crate::mailbox::caller::Caller> {
         match &self.0 {
             Caller::Asked(reply) => reply.caller(),
-            Caller::Told | Caller::Other(_) => None,
+            Caller::Told | Caller::Other(_) | Caller::Watching(_) => None,
         }
     }
 
@@ -67,6 +90,7 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
     pub fn into_reply(self) -> Reply<AnswerOf<A, M>> {
         match self.0 {
             Caller::Asked(reply) => reply,
+            Caller::Watching(evaluation) => evaluation.into_reply(),
             Caller::Told | Caller::Other(_) => Reply::unheard(),
         }
     }
@@ -77,6 +101,21 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
         if let Err(why) = result {
             warn(name::<A, M>(), &why);
         }
+    }
+}
+
+impl<T> Evaluation<T> {
+    pub(super) fn new(reply: Reply<T>, signal: Signal) -> Box<Self> {
+        Box::new(Self { reply, signal: Mutex::new(Some(signal)) })
+    }
+
+    /// Returns the reply. Ends the watch if no host has taken its signal.
+    #[cold]
+    fn into_reply(self) -> Reply<T> {
+        if let Some(signal) = self.signal.into_inner() {
+            signal.send(Err(FeedError::Failed("this kind of actor cannot be watched".into())));
+        }
+        self.reply
     }
 }
 

@@ -2,11 +2,14 @@
 
 use std::cell::Cell;
 use std::fmt;
+use std::sync::Arc;
 
 use umbel_supervision::__private::contained;
 
 use crate::ask::reply;
 use crate::hooks::{self, HookContext};
+use crate::live::Origin;
+use crate::methods::watchers::Watchers;
 use crate::wire::Unanswered;
 
 thread_local! {
@@ -35,6 +38,19 @@ impl FencingScope {
     #[must_use]
     pub fn running() -> Option<u64> {
         ENTITY.get()
+    }
+
+    /// Returns the origin of the entity that is running on this thread.
+    pub(crate) fn origin() -> Option<Arc<Origin>> {
+        hooks::with_any(|it| Some(it.entities.as_ref()?.origin(ENTITY.get()?)))?
+    }
+
+    /// Returns the watchers of the entities.
+    #[inline]
+    #[must_use]
+    pub fn watchers(&self) -> &Arc<Watchers> {
+        let Some(watchers) = &self.0.entities else { unreachable!("a scope is made for entities") };
+        watchers
     }
 
     /// Calls or polls the code of an entity. Messages keep their order if they come from the same `entity`.

@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use crate::hooks::HookContext;
 use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
+use crate::methods::watchers::{Access, Registration, Watchers};
 use crate::owned::LEASE_LOST;
 use crate::slot::{IncarnationGuard, Reader, SlotHead, SlotOwner};
 use crate::system::System;
@@ -147,17 +149,30 @@ async fn serve<A: Actor>(
     context: &mut Context<A>,
     hooks: &HookContext,
 ) -> ActorResult {
+    let mut watchers: Option<Arc<Watchers>> = None;
     while let Some((message, turn)) = poll_fn(|cx| context.inbox.poll_next(cx)).await {
         context.inbox.incarnation.lifecycle.progress.begin();
         let mut has_waited = false;
         {
+            let evaluation = {
+                let access = A::Message::access_of_message(&message);
+                access
+                    .concerns(watchers.as_deref())
+                    .then(|| begin_watched(&mut watchers, access, hooks))
+                    .flatten()
+            };
             let mut hook = pin!(crate::__simulated!(
                 About::of::<A>(hooks.slot.head().label(), crate::message::name_of(&message)),
                 turn.in_span(|| actor.handle(message, context)),
             ));
             let has_waited = &mut has_waited;
             poll_fn(move |cx| {
-                let polled = turn.in_span(|| hook.as_mut().poll(cx));
+                let polled = turn.in_span(|| match &evaluation {
+                    Some(it) if const { !A::Message::METHOD_NAMES.is_empty() } => {
+                        it.poll(hook.as_mut(), cx)
+                    }
+                    _ => hook.as_mut().poll(cx),
+                });
                 *has_waited |= polled.is_pending();
                 polled
             })
@@ -173,6 +188,20 @@ async fn serve<A: Actor>(
         }
     }
     Ok(())
+}
+
+/// Prepares a turn that is an evaluation, or that may change a watched state.
+#[cold]
+fn begin_watched(
+    watchers: &mut Option<Arc<Watchers>>,
+    access: Access<'_>,
+    hooks: &HookContext,
+) -> Option<Arc<Registration>> {
+    let evaluation = watchers.get_or_insert_default().begin(0, access)?;
+    if hooks.incarnation.lifecycle().is_pool() {
+        evaluation.fail("a pool has no single state, so it cannot be watched".into());
+    }
+    Some(evaluation)
 }
 
 /// Kills the children of a failed actor, and runs its hook for that case.

@@ -143,6 +143,7 @@ impl SystemBuilder {
                 detector: Detector::new(),
                 exports: RwLock::default(),
                 topics,
+                watches: Default::default(),
                 rooms: Arc::default(),
                 dead_letters,
                 stages: Default::default(),

@@ -48,11 +48,17 @@ impl<T> ReplyCell<T> {
     /// Creates a cell for the task of `cx`. Reading the clock for the deadline takes 5 % of an ask.
     #[inline]
     pub(crate) fn new(within: Duration, cx: &Context<'_>) -> Arc<Self> {
+        Self::with_deadline(after(within), within, cx)
+    }
+
+    /// Creates a cell whose deadline has no upper bound.
+    #[inline]
+    pub(crate) fn with_deadline(until: Instant, within: Duration, cx: &Context<'_>) -> Arc<Self> {
         let waker = Some(cx.waker().clone());
         Arc::new(Self {
             within,
             claim: Claim::default(),
-            until: after(within),
+            until,
             settled: AtomicBool::new(false),
             abandoned: AtomicBool::new(false),
             spent: AtomicBool::new(false),

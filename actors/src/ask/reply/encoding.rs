@@ -121,6 +121,14 @@ impl DecodedAsks {
         Self(())
     }
 
+    /// Decodes a part of the message without collecting its asks.
+    pub(crate) fn ignoring<R>(decode: impl FnOnce() -> R) -> R {
+        let count = REMOTE_ASK_COUNT.take();
+        let decoded = decode();
+        REMOTE_ASK_COUNT.set(count);
+        decoded
+    }
+
     /// Returns the asks, and collects no more.
     #[inline]
     pub(crate) fn take(&self) -> Vec<Arc<dyn RemoteAsk>> {

@@ -161,6 +161,17 @@ impl<M: RemoteMessage> Route<M> for ByName {
         self.resolve()?.try_send(message)
     }
 
+    fn until_moved(&self) -> BoxFuture<'static, ()> {
+        let shared = self.shared.clone();
+        let name = self.name.clone();
+        match self.resolve::<M>() {
+            Ok(route) => route.until_moved(),
+            Err(_) => Box::pin(async move {
+                shared.until(|it| (it.table.shards(&name) > 0).then_some(())).await;
+            }),
+        }
+    }
+
     fn system(&self) -> &System {
         self.shared.node.system()
     }

@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use umbel_actors::__private::inspect::Label;
 use umbel_actors::__private::owned::{FencingScope, LEASE_LOST, Lease};
+use umbel_actors::live::FeedError;
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{DeadLetter, DeadLetterReason, System};
 
@@ -106,6 +107,20 @@ impl Host {
         self.router.gates.identity(key.hash_or_zero())
     }
 
+    /// Returns whether a watch or a stream depends on an entity.
+    pub(super) fn is_watched(&self, key: &dyn AnyKey) -> bool {
+        let watchers = self.scope.watchers();
+        !watchers.is_empty() && watchers.has(self.identity(key).0)
+    }
+
+    /// Reports the end of an entity to its watches. They start it again, unless they get an error.
+    pub(super) fn notify_end(&self, key: &dyn AnyKey, outcome: &Result<(), FeedError>) {
+        let watchers = self.scope.watchers();
+        if !watchers.is_empty() {
+            watchers.end(self.identity(key).0, outcome);
+        }
+    }
+
     pub(super) fn system(&self) -> &System {
         self.router.shared.node.system()
     }
@@ -165,7 +180,7 @@ impl Host {
     ) {
         let mut counts = BTreeMap::<_, usize>::new();
         for message in messages {
-            *counts.entry(message.name()).or_default() += 1;
+            *counts.entry(message.name()).or_default() += usize::from(!message.is_evaluation());
             self.scope.refuse(message, &Unanswered::Restarting);
         }
         for (name, count) in counts {

@@ -101,6 +101,9 @@ impl<K: Key, M: RemoteMessage> Message for Mail<K, M> {
 
     fn addressee(&self) -> Addressee {
         match self {
+            Self::Message { message, .. } if message::AnyMessage::is_evaluation(message) => {
+                Addressee::Internal
+            }
             Self::Message { key, .. } => Addressee::Entity(key.describe()),
             Self::Notice { key, notice, .. } if matches!(**notice, Notice::Queued(_)) => {
                 Addressee::Entity(key.describe())

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tracing::Span;
+use umbel_actors::__private::derive::Access;
 use umbel_actors::__private::methods::name_of;
 use umbel_actors::__private::owned::Caller;
 use umbel_actors::RemoteMessage;
@@ -19,6 +20,9 @@ const IN_STEP: &str = "a queue has an unboxed message for each envelope without 
 pub(super) trait AnyMessage: Any + Send {
     /// Returns the name of the message in dead letters.
     fn name(&self) -> &'static str;
+
+    /// Returns whether a watch has sent the message. It asks again, so the message is never a dead letter.
+    fn is_evaluation(&self) -> bool;
 
     fn encode(&self) -> Result<Vec<u8>, String>;
 }
@@ -51,6 +55,10 @@ pub(super) struct Envelope {
 impl<M: RemoteMessage> AnyMessage for M {
     fn name(&self) -> &'static str {
         name_of(self)
+    }
+
+    fn is_evaluation(&self) -> bool {
+        matches!(M::access_of_message(self), Access::Evaluates(_))
     }
 
     fn encode(&self) -> Result<Vec<u8>, String> {

@@ -74,6 +74,11 @@ impl<K: Key, M: RemoteMessage> Route<M> for Reference<K, M> {
         Ok(self.sender.try_tell(self.key.clone(), message)?)
     }
 
+    fn until_moved(&self) -> BoxFuture<'static, ()> {
+        let (_, address) = self.sender.shard(<dyn AnyKey>::hash_or_zero(&self.key));
+        address.until_moved()
+    }
+
     fn system(&self) -> &System {
         self.sender.router.shared.node.system()
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use umbel_actors::__private::owned::{Caller, Lease};
+use umbel_actors::live::FeedError;
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::{DeadLetterReason, Exit, Reply};
 
@@ -324,14 +325,15 @@ impl Shard {
         }
     }
 
-    /// Ends the entities without a timer that were last used before this time of the worker's clock.
+    /// Ends the entities without a timer or a watch that were last used before this time of the worker's clock.
     pub(super) fn passivate(&self, executor: &mut Executor, before: NonZeroU64) {
         let mut due = None;
         executor.repeat(self.number, move |shard, executor| {
             // No other step comes between those of this job, so none misses an entity that waits here.
             let due = due.get_or_insert_with(|| {
-                let mut is_due =
-                    |key: &dyn AnyKey, used| used <= before && !executor.timers.has(key);
+                let mut is_due = |key: &dyn AnyKey, used| {
+                    used <= before && !executor.timers.has(key) && !executor.host.is_watched(key)
+                };
                 let due = executor.idle.extract(shard.number, shard.epoch, &mut is_due);
                 executor.host.totals().passivated += due.len() as u64;
                 executor.idle.shrink(shard.number);
@@ -343,22 +345,25 @@ impl Shard {
         });
     }
 
-    /// Ends the least recently used entities: one in 64, so that the search is shared.
+    /// Ends the least recently used entities: one in 64, so that the search is shared. Watched ones come last.
     pub(super) fn evict(&mut self, executor: &mut Executor) {
         let mut times = Vec::new();
-        executor.idle.extract(self.number, self.epoch, &mut |_, used| {
-            times.push(used);
+        executor.idle.extract(self.number, self.epoch, &mut |key, used| {
+            times.push((executor.host.is_watched(key), used));
             false
         });
         let mut left = times.len().div_ceil(64);
         let last = *times.select_nth_unstable(left - 1).1;
-        let evicted = executor.idle.extract(self.number, self.epoch, &mut |_, used| {
-            let is_chosen = left > 0 && used <= last;
+        let evicted = executor.idle.extract(self.number, self.epoch, &mut |key, used| {
+            let is_chosen = left > 0 && (executor.host.is_watched(key), used) <= last;
             left -= usize::from(is_chosen);
             is_chosen
         });
         executor.host.totals().evicted += evicted.len() as u64;
+        // A watch that started its entity again would evict the next one.
+        let no_room = Err(FeedError::Interrupted("the entity was evicted".into()));
         for entity in evicted {
+            executor.host.notify_end(entity.key(), &no_room);
             let why = DeadLetterReason::Timer("its entity was evicted");
             executor.host.report(entity.key(), executor.timers.take(entity.key()).len(), why);
             self.part(executor, entity, Parting::Evicted);

@@ -57,6 +57,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         quote_spanned!(ident.span()=> #quiet impl #of ::umbel::methods::Declares for dyn #ident #with #such { type Interface = #subject; })
     });
     let caller = caller(block);
+    let access = access(block);
     let about_calls = format!("The calls of `{}`, with a variant for each method.", block.ident);
     let about_message = format!("A call of `{}`, as the message of an address.", block.ident);
     quote_spanned! {block.ident.span()=>
@@ -85,6 +86,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
             }
 
             #caller
+            #access
         }
 
         #timed
@@ -110,6 +112,55 @@ fn caller(block: &Block) -> Option<TokenStream> {
     })
 }
 
+/// Returns whether a method counts as leaving the state unchanged. One without an answer can only have effects.
+fn only_reads(method: &Method) -> bool {
+    let is_unit = matches!(&method.output, syn::Type::Tuple(it) if it.elems.is_empty());
+    !(method.is_mutable || method.changes_context || method.takes_reply() || is_unit)
+}
+
+/// Returns `Interface::access_of_call`, if any method only reads.
+fn access(block: &Block) -> Option<TokenStream> {
+    let calls = block.named("Calls");
+    let access = quote!(::umbel::actors::__private::derive::Access);
+    let readers = block.methods.iter().filter(|it| only_reads(it));
+    let arms: Vec<_> = readers
+        .map(|method| {
+            let variant = method.variant();
+            at(method.ident.span(), quote!(#calls::#variant(_, responder) => responder.__access()))
+        })
+        .collect();
+    (!arms.is_empty()).then(|| {
+        quote! {
+            #[inline]
+            fn access_of_call(call: &Self::Calls) -> #access<'_> {
+                match call { #(#arms,)* _ => #access::Changes }
+            }
+        }
+    })
+}
+
+/// Returns `impl Watchable`. It holds only if all arguments are `PartialEq`, in the way of [`clone`].
+fn watchable(block: &Block, method: &Method) -> TokenStream {
+    let (of, _, such) = block.generics.split_for_impl();
+    let mut such: WhereClause = such.cloned().unwrap_or_else(|| parse_quote!(where));
+    for Argument { of, .. } in method.arguments() {
+        such.predicates.push(parse_quote!(for<'__any> #of: ::core::cmp::PartialEq));
+    }
+    let equal = method.arguments().map(
+        |Argument { ident, .. }| quote!(::core::cmp::PartialEq::eq(&self.#ident, &_other.#ident)),
+    );
+    let (arguments, quiet) = (block.arguments(method), quiet());
+    quote! {
+        #quiet
+        impl #of ::umbel::methods::Watchable for #arguments #such {
+            #[inline]
+            fn is_same_call(&self, _other: &Self) -> bool {
+                true #(&& #equal)*
+            }
+        }
+    }
+}
+
 /// Returns the initializer of the field that uses the parameters of a generic actor, if it has some.
 pub(super) fn marker(block: &Block) -> Option<TokenStream> {
     (!block.generics.params.is_empty()).then(|| quote!(__actor: ::core::marker::PhantomData))
@@ -131,6 +182,8 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
             const TAKES_REPLY: bool = true;
         )
     });
+    let only_reads = only_reads(method);
+    let watchable = only_reads.then(|| watchable(block, method));
     let (answer, error) = (&method.answer, error_in_answer());
     let error_in = quote! {
         #[inline]
@@ -145,6 +198,7 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
         impl #of ::umbel::methods::Method<#subject> for #arguments #such {
             const NAME: &'static str = #name;
             const INDEX: usize = #index;
+            const ONLY_READS: bool = #only_reads;
             #takes_reply
             type Returns = #returns;
 
@@ -157,6 +211,7 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
         }
         #quiet
         #clone
+        #watchable
     }
 }
 

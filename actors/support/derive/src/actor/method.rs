@@ -25,6 +25,8 @@ pub(super) struct Method {
     pub(super) deprecation: Vec<Attribute>,
     pub(super) is_async: bool,
     pub(super) is_mutable: bool,
+    /// True if the method takes its context by `&mut`.
+    pub(super) changes_context: bool,
     pub(super) parameters: Vec<Parameter>,
     /// The type of the answer: the return type, or that in the reply.
     pub(super) answer: Type,
@@ -75,8 +77,11 @@ impl Method {
         let stream_depth = streams::replace(&mut output)?;
         spelling::check_owned(&output, "an answer")?;
         let (mut parameters, mut reply) = (Vec::new(), None);
+        let mut changes_context = false;
         for (input, attributes) in typed(signature).zip(&marks.parameters) {
             parameters.push(if spelling::context(&input.ty)?.is_some() {
+                changes_context |=
+                    spelling::reference(&input.ty).is_some_and(|it| it.mutability.is_some());
                 Parameter::Context(input.ty.span())
             } else if let Some(answer) = spelling::inside(&input.ty, "Reply") {
                 if reply.replace(spelling::without_self(answer, subject)?).is_some() {
@@ -103,6 +108,7 @@ impl Method {
             deprecation: named(attributes, "deprecated"),
             is_async: signature.asyncness.is_some(),
             is_mutable: spelling::self_is_mutable(signature) == Some(true),
+            changes_context,
             parameters,
             is_fallible: spelling::is_result(reply.as_ref().unwrap_or(&output)),
             conversion: None,

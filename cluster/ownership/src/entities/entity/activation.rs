@@ -1,10 +1,13 @@
 //! The calls of an entity's methods.
 
 use std::any::Any;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
+use umbel_actors::Message;
 use umbel_actors::simple::ActorResult;
 use umbel_actors::supervision::__private::contained::{self, Contained};
 
@@ -30,6 +33,8 @@ pub(in crate::entities) struct Activation<E: AsyncEntity> {
     key: Contained<E::Key>,
     epoch: u64,
     state: Option<Contained<E>>,
+    /// True if the box waits for its next use, and so stands for no entity.
+    is_spare: bool,
 }
 
 /// The values that all entities of one worker share.
@@ -66,20 +71,46 @@ impl<E: AsyncEntity> Activation<E> {
     /// Has the entity handle a message.
     pub(in crate::entities) async fn run(mut self: Box<Self>, message: E::Message) -> Outcome {
         let mut effects = Effects::default();
-        let Self { environment, key, epoch, state } = &mut *self;
+        let Self { environment, key, epoch, state, .. } = &mut *self;
         let mut context = EntityContext::<E>::new(environment, key, *epoch, &mut effects);
-        let result = umbel_actors::__simulated!(
-            lazy: About::of::<E>(
-                format!("{}/{}", environment.host.name(), key.describe()),
-                umbel_actors::__private::methods::name_of(&message),
-            ),
-            state.as_mut().expect(STARTED).handle(message, &mut context)
-        )
-        .await;
+        let evaluation = {
+            let host = &environment.host;
+            let watchers = host.scope.watchers();
+            let access = E::Message::access_of_message(&message);
+            access
+                .concerns(Some(watchers))
+                .then(|| watchers.begin(host.identity(&**key).0, access))
+                .flatten()
+        };
+        let result = {
+            let mut turn = pin!(umbel_actors::__simulated!(
+                lazy: About::of::<E>(
+                    format!("{}/{}", environment.host.name(), key.describe()),
+                    umbel_actors::__private::methods::name_of(&message),
+                ),
+                state.as_mut().expect(STARTED).handle(message, &mut context)
+            ));
+            poll_fn(move |cx| match &evaluation {
+                Some(it) if const { !E::Message::METHOD_NAMES.is_empty() } => {
+                    it.poll(turn.as_mut(), cx)
+                }
+                _ => turn.as_mut().poll(cx),
+            })
+            .await
+        };
         if result.is_ok() && !effects.prolong_turn() {
             return effects.into_outcome(self);
         }
         turn::conclude(self, result, effects).await
+    }
+}
+
+/// Every state that ends on this node, or moves away, is dropped in an activation.
+impl<E: AsyncEntity> Drop for Activation<E> {
+    fn drop(&mut self) {
+        if !self.is_spare {
+            self.environment.host.notify_end(&*self.key, &Ok(()));
+        }
     }
 }
 
@@ -100,7 +131,11 @@ impl<E: AsyncEntity> Instance for Activation<E> {
     }
 
     fn call<'a>(&'a mut self, hook: Hook, effects: &'a mut Effects) -> BoxFuture<'a, ActorResult> {
-        let Self { environment, key, epoch, state } = self;
+        let Self { environment, key, epoch, state, .. } = self;
+        if let Hook::Stopped(_) = hook {
+            // The hook may close the source of a stream, which must not look complete.
+            environment.host.notify_end(&**key, &Ok(()));
+        }
         let mut context = EntityContext::<E>::new(environment, key, *epoch, effects);
         Box::pin(async move {
             match hook {
@@ -157,11 +192,13 @@ impl<E: AsyncEntity> Activator<E> {
                 key,
                 epoch,
                 state,
+                is_spare: false,
             });
         };
         spare.key = key;
         spare.epoch = epoch;
         spare.state = state;
+        spare.is_spare = false;
         spare
     }
 
@@ -173,6 +210,8 @@ impl<E: AsyncEntity> Activator<E> {
     ) {
         let host = self.environment.host.clone();
         let entities = self.environment.entities.clone();
+        // The new options prepare each entity before its next turn.
+        host.scope.watchers().change_all();
         *self = Self::new(Environment { host, entities, options, _user: user });
     }
 
@@ -210,6 +249,7 @@ impl<E: AsyncEntity> Activator<E> {
     pub(in crate::entities) fn deactivate(&mut self, entity: Box<dyn Instance>) -> E {
         let mut spare: Box<Activation<E>> = <Box<dyn Any>>::downcast(entity).expect(ONE_TYPE);
         let state = spare.state.take().expect(STARTED).into_inner();
+        spare.is_spare = true;
         if self.spares.len() * size_of::<Activation<E>>() < SPARE_BYTES_MAX {
             self.spares.push(spare);
         }
