@@ -24,6 +24,7 @@ mod copies;
 mod dice;
 mod erasure;
 mod formats;
+mod key_events;
 mod locks;
 mod lookups;
 mod model;

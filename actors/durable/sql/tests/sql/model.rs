@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use umbel::durable::store::{
-    Commit, Committed, EventRow, Fence, LIST_BYTES, Listing, NewReceipt, Place, Posted, Read,
-    Receipt, SHARDS, State, Sweep, Tables, Waiting, shard_of, shards,
+    Commit, Committed, EventRow, Fence, KeyRead, LIST_BYTES, Listing, NewReceipt, Place, Posted,
+    Read, Receipt, SHARDS, State, Sweep, Tables, Waiting, shard_of, shards,
 };
 use umbel::durable::{SqlStore, Store, StoreError, VALUE_BYTES_MAX, Which};
 
 use crate::calls::{KIND, all_mail, plain};
 use crate::dice::{Dice, KINDS};
+use crate::key_events::{Plain, all_of};
 use crate::site::Site;
 
 const CALLS: usize = 25;
@@ -53,6 +54,7 @@ async fn compare(site: Option<Site>) {
             twins.call().await;
         }
         twins.compare_all().await;
+        twins.compare_keys().await;
         outcomes.append(&mut twins.outcomes);
         site.execute(CLEAR).await;
     }
@@ -233,6 +235,29 @@ impl<'a> Twins<'a> {
                 Ok(model.events(kind, &start, all)),
                 "seed {seed}"
             );
+        }
+    }
+
+    /// Compares the events of some keys, also with the default of the trait.
+    async fn compare_keys(&mut self) {
+        let plain = Plain(Arc::new(self.store.clone()));
+        for _ in 0..6 {
+            let read = KeyRead {
+                first: self.dice.below(3) as u64,
+                last: self.dice.below(20) as u64,
+                newest: self.dice.one_in(2),
+                limit: self.dice.below(5),
+                bytes_max: self.dice.below(30),
+                ..all_of(self.dice.kind(), &self.dice.key())
+            };
+            let expected = Ok(self.model.key_events(&read));
+            assert_eq!(
+                self.store.key_events(&read).await,
+                expected,
+                "seed {}: {read:?}",
+                self.seed
+            );
+            assert_eq!(plain.key_events(&read).await, expected, "seed {}: {read:?}", self.seed);
         }
     }
 
