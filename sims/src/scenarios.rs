@@ -12,6 +12,8 @@ mod durable;
 mod failover;
 #[cfg(feature = "command")]
 mod leases;
+#[cfg(all(feature = "command", feature = "live"))]
+mod live;
 #[cfg(feature = "command")]
 mod network;
 #[cfg(feature = "command")]
@@ -162,6 +164,12 @@ pub fn scenarios() -> Vec<Scenario> {
             name: failover::NAME,
             about: "durable actors with and without outside effects; one node is killed, cut off, paused or started twice",
             kind: Kind::of(failover::world, &Mutant::OF_FAILOVER),
+        },
+        #[cfg(all(feature = "command", feature = "live"))]
+        Scenario {
+            name: live::NAME,
+            about: "feeds of events, watches, streamed answers and presence; seven faults, and restores, expiry or purges",
+            kind: Kind::of(live::world, Mutant::OF_LIVE),
         },
     ]
 }

@@ -147,6 +147,20 @@ fn every_mutant_of_durable_actors_is_caught_by_its_invariant() {
     }
 }
 
+#[cfg(all(feature = "command", feature = "live"))]
+#[test]
+fn every_mutant_of_feeds_is_caught_by_its_invariant() {
+    use umbel_sims::__private::Mutant;
+
+    if !crate::sweep::is_optimized() {
+        return;
+    }
+    for &mutant in Mutant::OF_LIVE {
+        let (first, step) = if mutant == Mutant::HidesExpiry { (3, 6) } else { (0, 2) };
+        is_caught("live", mutant, (first..500).step_by(step));
+    }
+}
+
 /// Runs only the seeds with a partition, a pause or a second process.
 #[cfg(feature = "command")]
 #[test]
