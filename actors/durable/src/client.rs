@@ -6,12 +6,15 @@ mod joining;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::BoxStream;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::{FAR_OFF, after};
 use umbel_actors::Backoff;
+use umbel_actors::live::Start;
 
 use crate::DurableError::{self, Invalid, Unavailable, Unknown};
+use crate::feeds::Untyped;
 use crate::ids;
 use crate::inbox::Inbox;
 use crate::json;
@@ -59,6 +62,10 @@ impl Client {
         let last_tells = &self.inbox.last_tells;
         let flow = last_tells.flow(&request);
         let (mut within, until) = (within.min(FAR_OFF), after(within));
+        if let Some(starts) = self.shared.feeds.starts(self.kind, &request.key, within) {
+            starts.await;
+            within = until - Instant::now();
+        }
         let follows = !request.is_tell && !self.omits(Safeguard::FollowsTells);
         let last = flow.filter(|_| follows).map_or([None; 2], |it| it.last.map(|it| Some(it?.id)));
         request.after = last[0].or(last[1]);
@@ -87,6 +94,14 @@ impl Client {
             return Box::pin(self.join(&tell, until)).await.unwrap_or(result);
         }
         result
+    }
+
+    pub(crate) fn events(&self, key: &str, from: Start) -> Untyped {
+        self.shared.feeds.events(self.kind, &self.inbox, key, from).unwrap_or_else(Untyped::failed)
+    }
+
+    pub(crate) fn changes(&self, key: &str) -> BoxStream<'static, ()> {
+        self.shared.feeds.changes(self.kind, &self.inbox, key)
     }
 
     /// Has the holder delete rows of an actor, and returns the number of the messages among them.

@@ -65,6 +65,10 @@ pub trait Durable: Default + Serialize + DeserializeOwned + Send + 'static {
     /// The actors also [fail over](crate::Options::failover) without a wait for a lease.
     const PURE: bool = false;
 
+    /// The check that an event has the type of the option `event`.
+    #[doc(hidden)]
+    const __CHECK_EVENT: fn(&str) -> Result<(), String> = |_| Ok(());
+
     /// The messages that an actor handles.
     type Message: Serialize + DeserializeOwned + Send + 'static;
 

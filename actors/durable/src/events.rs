@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+use umbel_actors::live::{Feed, Recorded, Start};
 use umbel_derive::DebugAsDisplay;
 
 use crate::actors::Actors;
@@ -74,6 +75,18 @@ impl<A: Durable> Actors<A> {
     /// Returns an [`EventsError`].
     pub async fn events(&self, after: &Cursor) -> Result<Page, EventsError> {
         after.read(&*self.client.shared.store, A::KIND).await
+    }
+
+    /// Returns the events of one actor: first the stored ones, then each after its commit.
+    ///
+    /// The feed has no gap and no repetition, on any node. It waits while the database is down. With
+    /// `#[umbel::actor(durable, event = E)]`, the handle has the same as `events(from)`.
+    pub fn events_of<E: DeserializeOwned + 'static>(
+        &self,
+        key: &str,
+        from: impl Into<Start>,
+    ) -> Feed<Recorded<E>> {
+        self.client.events(key, from.into()).decode()
     }
 }
 

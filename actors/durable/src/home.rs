@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use umbel_actors::System;
 use umbel_derive::DebugAsDisplay;
 
+use crate::hints::HintTopics;
 use crate::inbox::Inbox;
 use crate::options::Failover;
 use crate::request::{Outcome, Request};
@@ -34,7 +35,7 @@ impl Home<()> for System {
 
 /// The nodes that share the shards. A cluster only says which node should claim a shard, and the store
 /// decides which one holds it.
-pub trait Cluster: Send + Sync + 'static {
+pub trait Cluster: HintTopics + 'static {
     /// Lets the cluster [grant](Inbox::grant) shards of a kind to this node, if the other holders have the
     /// same store.
     fn host(

@@ -41,7 +41,9 @@ mod durable;
 mod durables;
 mod engine;
 mod events;
+mod feeds;
 mod health;
+mod hints;
 mod home;
 mod host;
 mod ids;
@@ -80,8 +82,10 @@ pub use self::durable::answer::answer_by;
 pub use self::durable::answer::{Answerer, Json, answer};
 pub use self::durable::letter::Letter;
 #[doc(hidden)]
-pub use self::durable::methods::DurableDispatch;
+pub use self::durable::methods::{DurableDispatch, check_event};
 pub use self::durable::methods::{DurableInterface, DurableMethods, Implements};
+#[doc(hidden)]
+pub use self::durable::reference::events_by;
 pub use self::durable::turn::Turn;
 pub use self::durable::{Durable, Failure};
 pub use self::durables::Durables;
@@ -101,6 +105,7 @@ pub use self::when::When;
 #[doc(hidden)]
 pub mod __private {
     pub use crate::engine::MARK;
+    pub use crate::hints::{Hint, HintTopics, NewEvents, Received};
     pub use crate::home::Cluster;
     pub use crate::inbox::{Inbox, Tenure};
     pub use crate::json::encode_message;

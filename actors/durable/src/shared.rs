@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use umbel_actors::__private::rendezvous::mixed;
 use umbel_actors::System;
 
+use crate::feeds::{Feeds, Source};
 use crate::health::Health;
 use crate::home::Cluster;
 use crate::inbox::Inbox;
@@ -21,6 +22,7 @@ pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) cluster: Option<Arc<dyn Cluster>>,
     pub(crate) probe: Option<Arc<dyn Probe>>,
+    pub(crate) feeds: Arc<Feeds>,
     pub(crate) health: Arc<Health>,
     pub(crate) isolation: Arc<Isolation>,
     /// The option `keep_answers` of each kind that runs on this node, in milliseconds.
@@ -39,7 +41,9 @@ impl Shared {
         cluster: Option<Arc<dyn Cluster>>,
     ) -> Self {
         let (probe, salt) = (store.probe(), mixed(system.clock().now().as_nanos() as u64));
+        let source = Source::new(system.clone(), store.clone(), cluster.clone().map(|it| it as _));
         Self {
+            feeds: Feeds::new(source).into(),
             system,
             store,
             cluster,

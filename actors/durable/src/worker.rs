@@ -24,6 +24,7 @@ use self::control::Waiters;
 use self::slow::{Rest, SlowTurns};
 use crate::durable::turn::Setting;
 use crate::engine::{Ending, Engine, Now, Output, Profile, Reply, Start};
+use crate::feeds::Announcer;
 use crate::health::Reporter;
 use crate::inbox::{Control, Inbox, Input};
 use crate::limits::millis;
@@ -57,6 +58,7 @@ struct Worker {
     setting: Arc<Setting>,
     engine: Engine,
     reporter: Reporter,
+    announcer: Announcer,
     slow: SlowTurns,
     /// A turn has no ending if its lease has ended first.
     turns: JoinSet<(Arc<str>, u64, Option<Ending>)>,
@@ -80,6 +82,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     let engine = Engine::new(profile, shared.isolation.clone(), now(shared), shared.random());
     let reporter = Reporter::new(shared.health.clone(), kind);
     let mut worker = Worker {
+        announcer: Announcer::new(shared.feeds.clone(), kind),
         _publishing: parts.publish(&setting.options),
         parts,
         setting,
@@ -186,8 +189,13 @@ impl Worker {
             () = async {}, if has_more => {}
             () = sleep_until(wake_at) => {}
         }
-        self.engine.tick(now(&self.parts.shared));
+        let now = now(&self.parts.shared);
+        self.engine.tick(now);
+        self.announcer.tick(now.instant, self.setting.options.keep_events.is_some());
         if let Some(result) = result {
+            if let (Some(call), Ok(reply)) = (self.engine.current_call(), &result) {
+                self.announcer.confirmed(call, reply);
+            }
             self.engine.called(result);
         }
         // A task fails only if it was cancelled, because a turn catches its panic.

@@ -50,6 +50,7 @@ pub trait DurableInterface: Deduplicates {
 )]
 pub trait DurableDispatch<A>: DurableInterface {
     const IS_PURE: bool;
+    const CHECK_STORED_EVENT: fn(&str) -> Result<(), String> = |_| Ok(());
 
     fn run_stored(
         actor: &mut A,
@@ -58,6 +59,16 @@ pub trait DurableDispatch<A>: DurableInterface {
     ) -> impl Future<Output = Result<Json, Failure>> + Send;
 
     fn is_reader(message: &Self::Stored) -> bool;
+}
+
+/// Checks that the readers of the type `E` can decode an event.
+#[doc(hidden)]
+pub fn check_event<E: DeserializeOwned>(json: &str) -> Result<(), String> {
+    let name = std::any::type_name::<E>();
+    let event = serde_json::from_str::<E>(json);
+    event
+        .map(drop)
+        .map_err(|why| format!("the event is no `{name}`, which the option `event` demands: {why}"))
 }
 
 #[diagnostic::do_not_recommend]

@@ -1,18 +1,23 @@
 //! The way from a handle to its durable actor.
 
+use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use serde::de::DeserializeOwned;
 use umbel_actors::__private::methods::{Asking, EntityPath, Route};
 use umbel_actors::System;
+use umbel_actors::live::{Feed, FeedError, Recorded, Start};
 use umbel_actors::methods::{Call, Error, Invocation, Method, Target};
 
 use super::answer::Answerer;
 use super::letter::Letter;
 use super::methods::DurableInterface;
 use crate::client::{Client, Draft};
+use crate::feeds::Untyped;
 use crate::limits::REQUEST_DEADLINE;
 use crate::{DurableError, json};
 
@@ -124,9 +129,39 @@ impl<A: DurableInterface> Route<Invocation<A>> for Reference {
         Some((self.kind, &self.key))
     }
 
+    fn changes(&self) -> Option<BoxStream<'static, ()>> {
+        Some(self.client.as_ref()?.changes(&self.key))
+    }
+
+    fn scope(&self) -> usize {
+        self.client.as_ref().map_or(0, |it| Arc::as_ptr(&it.shared).addr())
+    }
+
+    fn as_any(&self) -> Option<&dyn Any> {
+        Some(self)
+    }
+
     fn path(&self) -> Result<EntityPath, String> {
         Ok(EntityPath { name: self.kind.into(), key: self.key.as_bytes().into() })
     }
+}
+
+/// Returns the events of the actor at the end of a handle's route.
+#[doc(hidden)]
+pub fn events_by<E: DeserializeOwned + 'static>(
+    route: Option<&dyn Any>,
+    from: Start,
+) -> Feed<Recorded<E>> {
+    events(route, from).decode()
+}
+
+fn events(route: Option<&dyn Any>, from: Start) -> Untyped {
+    let why = match route.and_then(|it| it.downcast_ref::<Reference>()) {
+        Some(Reference { client: Some(client), key, .. }) => return client.events(key, from),
+        Some(actor) => format!("a turn cannot wait for the events of {actor}"),
+        None => "only a durable actor has events".into(),
+    };
+    Untyped::failed(FeedError::Failed(why))
 }
 
 impl fmt::Display for Reference {

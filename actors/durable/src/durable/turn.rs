@@ -174,9 +174,12 @@ impl<A: Durable> Turn<A> {
         }
     }
 
-    /// Records an event, for [`Actors::events`](crate::Actors::events) and for projections.
+    /// Records an event, for [feeds](crate::Actors::events_of), [pages](crate::Actors::events) and projections.
+    ///
+    /// With `#[umbel::actor(durable, event = E)]`, the turn fails unless the event decodes as an `E`.
     pub fn record(&mut self, event: &impl Serialize) {
-        let event = self.record.accept(json::encode("event", event), |it| it.len());
+        let event = json::encode("event", event).and_then(|it| A::__CHECK_EVENT(&it).map(|()| it));
+        let event = self.record.accept(event, |it| it.len());
         self.record.effects.events.extend(event);
     }
 

@@ -96,6 +96,11 @@ impl Engine {
         self.flight.call.clone()
     }
 
+    /// Returns the call whose result is due.
+    pub(crate) fn current_call(&self) -> Option<&Call> {
+        self.flight.call.as_ref()
+    }
+
     fn plan(&mut self) -> Option<Call> {
         let shards = self.unclaimed();
         if !shards.is_empty() {

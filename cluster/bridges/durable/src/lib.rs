@@ -17,6 +17,7 @@
 #![cfg(feature = "durable")]
 
 mod comparison;
+mod hints;
 mod jobs;
 mod log;
 mod marks;

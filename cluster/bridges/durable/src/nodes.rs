@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{AskError, System};
-use umbel_durable::__private::{Cluster, Inbox, Outcome, Request};
+use umbel_durable::__private::{Cluster, Hint, HintTopics, Inbox, Outcome, Received, Request};
 use umbel_durable::store::{Deployment, SHARDS, shard_of};
 use umbel_durable::{DurableError, Failover, Home, StartError, Store};
 use umbel_ownership::__private::{
@@ -20,6 +21,7 @@ use umbel_ownership::__private::{
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
 use crate::comparison::{self, Comparison};
+use crate::hints::Hints;
 use crate::jobs::{self, Turns};
 use crate::marks::StoreMarks;
 use crate::shard::{Keys, Shard, ToShard};
@@ -29,6 +31,9 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time for which a tell waits for the leader, to find its kind.
 const TELL_FINDS_WITHIN: Duration = Duration::from_millis(500);
+
+/// The same for feeds, which poll until they have found it.
+const FEED_FINDS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Pause after a declaration that has failed for this node's database.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
@@ -53,6 +58,7 @@ struct Nodes {
     owned: Ownership,
     keys: Keys,
     runtime: Handle,
+    hints: Arc<Hints>,
     known: Arc<Mutex<Known>>,
 }
 
@@ -73,6 +79,7 @@ impl Home<OnCluster> for Ownership {
             owned: self.clone(),
             keys: Keys::new(),
             runtime: Handle::current(),
+            hints: Hints::new(self.clone()).into(),
             known: Arc::default(),
         };
         let deployment =
@@ -150,6 +157,33 @@ impl Nodes {
     }
 }
 
+impl HintTopics for Nodes {
+    fn has_subscribers(&self, topic: &str) -> bool {
+        self.hints.has_subscribers(topic)
+    }
+
+    fn publish(&self, topic: &str, hint: Hint) {
+        self.hints.publish(topic, hint);
+    }
+
+    fn subscribe(&self, topic: &str) -> Result<BoxStream<'static, Received>, String> {
+        self.hints.subscribe(topic)
+    }
+
+    fn hinted_shards(&self, kind: &'static str) -> BoxFuture<'_, u64> {
+        Box::pin(async move {
+            match timeout(FEED_FINDS_WITHIN, self.find(kind)).await {
+                Ok(Ok(shards)) => self.hints.senders(&shards.holders()),
+                _ => 0,
+            }
+        })
+    }
+
+    fn store_differs(&self, kind: &str) -> bool {
+        self.differs(kind)
+    }
+}
+
 impl Cluster for Nodes {
     fn host(
         &self,
@@ -159,6 +193,7 @@ impl Cluster for Nodes {
         failover: Failover,
     ) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(async move {
+            self.hints.announce();
             require_database(
                 &self.owned,
                 &name(kind),

@@ -2,8 +2,8 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
-use syn::Type;
 use syn::spanned::Spanned;
+use syn::{Error, Type};
 
 use super::advice::{self, need_feature};
 use super::block::{Block, Form};
@@ -19,10 +19,11 @@ struct Dispatch {
     run: TokenStream,
     /// Whether `message` only reads.
     is_reader: TokenStream,
+    check_event: Option<TokenStream>,
 }
 
 pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
-    let items = match &block.form {
+    let items: TokenStream = match &block.form {
         Form::Inherent => {
             let dispatch = dispatch(block, &quote!(Self));
             [as_durable(block, &block.subject, dispatch), stored(block)].into_iter().collect()
@@ -33,7 +34,39 @@ pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
         }
         Form::Implementation { actor, .. } => of_implementation(block, actor),
     };
-    need_feature("durable", option, &items)
+    let events = block.options.event.as_ref().map(|event| events(block, event));
+    need_feature("durable", option, &quote!(#items #events))
+}
+
+/// Returns the method `events` of the handle.
+fn events(block: &Block, event: &Type) -> TokenStream {
+    if matches!(block.form, Form::Implementation { .. }) {
+        return Error::new(event.span(), "write `event` above the trait").into_compile_error();
+    }
+    if let Some(method) = block.methods.iter().find(|it| it.ident == "events") {
+        let text = "the option `event` gives the handle a method `events`: rename this one";
+        return Error::new(method.ident.span(), text).into_compile_error();
+    }
+    let (handle, quiet) = (block.named("Ref"), quiet());
+    let events = at(event.span(), quote!(::umbel::durable::events_by));
+    quote! {
+        #quiet
+        impl #handle {
+            /// Returns the events of this actor: first the stored ones, then each after its commit.
+            pub fn events(
+                &self,
+                from: impl ::core::convert::Into<::umbel::live::Start>,
+            ) -> ::umbel::live::Feed<::umbel::live::Recorded<#event>> {
+                #events(self.0.route_as_any(), from.into())
+            }
+        }
+    }
+}
+
+/// Returns the constant that checks each recorded event, if there is a check.
+fn check_constant(name: TokenStream, check: Option<TokenStream>) -> Option<TokenStream> {
+    let result = quote!(::core::result::Result<(), ::std::string::String>);
+    check.map(|check| quote!(const #name: fn(&::core::primitive::str) -> #result = #check;))
 }
 
 /// Returns the enum of the stored messages, and the way from a call to it.
@@ -119,6 +152,11 @@ fn dispatch(block: &Block, owner: &TokenStream) -> Dispatch {
     Dispatch {
         message: quote!(#stored),
         is_pure: quote!(#is_pure),
+        check_event: block
+            .options
+            .event
+            .as_ref()
+            .map(|it| quote!(::umbel::durable::check_event::<#it>)),
         run: quote!(match message { #(#runs)* }),
         is_reader: quote!(match *message { #(#readers)* }),
     }
@@ -127,12 +165,15 @@ fn dispatch(block: &Block, owner: &TokenStream) -> Dispatch {
 /// Returns the dispatch of a trait. An `impl` of it does not know the marks, or the methods with defaults.
 fn of_trait(block: &Block) -> TokenStream {
     let Block { subject, ident, .. } = block;
-    let Dispatch { message, is_pure, run, is_reader } = dispatch(block, &quote!(<__T as #ident>));
+    let Dispatch { message, is_pure, run, is_reader, check_event } =
+        dispatch(block, &quote!(<__T as #ident>));
+    let check_event = check_constant(quote!(CHECK_STORED_EVENT), check_event);
     let (durable, quiet) = (quote!(::umbel::durable), quiet());
     quote_spanned! {ident.span()=>
         #quiet
         impl<__T: #ident + #durable::Durable> #durable::DurableDispatch<__T> for #subject {
             const IS_PURE: bool = #is_pure;
+            #check_event
 
             async fn run_stored(
                 actor: &mut __T,
@@ -156,6 +197,7 @@ fn of_implementation(block: &Block, actor: &Type) -> TokenStream {
     let dispatch = Dispatch {
         message: quote_spanned!(span=> <#subject as ::umbel::durable::DurableInterface>::Stored),
         is_pure: quote_spanned!(span=> #of_trait::IS_PURE),
+        check_event: Some(quote_spanned!(span=> #of_trait::CHECK_STORED_EVENT)),
         run: quote_spanned!(span=> #of_trait::run_stored(actor, message, context).await),
         is_reader: quote_spanned!(span=> #of_trait::is_reader(message)),
     };
@@ -171,7 +213,8 @@ fn of_implementation(block: &Block, actor: &Type) -> TokenStream {
 }
 
 fn as_durable(block: &Block, actor: &Type, dispatch: Dispatch) -> TokenStream {
-    let Dispatch { message, is_pure, run, is_reader } = dispatch;
+    let Dispatch { message, is_pure, run, is_reader, check_event } = dispatch;
+    let check_event = check_constant(quote!(__CHECK_EVENT), check_event);
     let (name, of_format) = (block.name(), &block.of_format);
     let (durable, quiet) = (quote!(::umbel::durable), quiet());
     let state = advice::state(block, actor);
@@ -185,6 +228,7 @@ fn as_durable(block: &Block, actor: &Type, dispatch: Dispatch) -> TokenStream {
             type Message = #message;
             type Answer = #durable::Json;
             #(#of_format)*
+            #check_event
 
             async fn handle(
                 &mut self,

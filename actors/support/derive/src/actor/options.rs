@@ -20,6 +20,8 @@ pub(super) struct Options {
     pub(super) tools: Option<Span>,
     pub(super) entity: Option<Entity>,
     pub(super) durable: Option<Span>,
+    /// The type of the events of a durable actor.
+    pub(super) event: Option<Type>,
     pub(super) name: Option<LitStr>,
     pub(super) crate_path: Option<Path>,
     /// The place of the first option that describes the interface, and not its implementation.
@@ -45,6 +47,12 @@ pub(super) fn read(tokens: TokenStream, mistakes: &mut Mistakes) -> Options {
     });
     let outcome = parser.parse2(tokens);
     mistakes.keep(outcome);
+    if options.durable.is_none()
+        && let Some(event) = options.event.take()
+    {
+        let text = "only a durable actor has events: add the option `durable`";
+        mistakes.0.push(syn::Error::new(event.span(), text));
+    }
     options.service = options.tools.or(options.service);
     options.is_remote |= options.entity.is_some();
     options
@@ -56,13 +64,14 @@ impl Options {
             Some("entity") => return Entity::read(meta).map(|entity| self.entity = Some(entity)),
             Some("remote") => self.is_remote = true,
             Some("durable") => self.durable = Some(meta.path.span()),
+            Some("event") => self.event = Some(meta.value()?.parse()?),
             Some("service") => self.service = Some(meta.path.span()),
             Some("tools") => self.tools = Some(meta.path.span()),
             Some("name") => self.name = Some(name(meta.value()?.parse()?)?),
             Some("crate") => return crate_path::read(meta).map(|it| self.crate_path = Some(it)),
             _ => {
                 return Err(meta.error(
-                    "expected `remote`, `entity(key = Type)`, `durable`, `service`, `tools`, `name = \"..\"` or `crate = \"..\"`",
+                    "expected `remote`, `entity(key = Type)`, `durable`, `event = Type`, `service`, `tools`, `name = \"..\"` or `crate = \"..\"`",
                 ));
             }
         }

@@ -1,0 +1,115 @@
+//! The place of a reader, its text, and its check against the store.
+//!
+//! Expiry and purges delete the oldest events of an actor first. So if a reader's last event exists, all later ones do.
+
+use std::borrow::Borrow;
+use std::sync::Arc;
+
+use umbel_actors::__private::rendezvous::{mixed, place};
+use umbel_actors::live::{FeedError, Position};
+
+use crate::hints::EventId;
+use crate::store::EventRow;
+
+/// The highest number that a store takes.
+pub(super) const NUMBER_MAX: u64 = i64::MAX.cast_unsigned();
+
+/// A place among the events of an actor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Mark {
+    /// The event before this place. Without one, all stored events follow it.
+    pub(super) last: Option<EventId>,
+    /// The number up to which the shard's events may expire without a loss for the reader.
+    pub(super) through: u64,
+    /// True if the store has shown that `last` has expired.
+    pub(super) is_expired: bool,
+}
+
+/// An event that readers share.
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub(super) row: Arc<EventRow>,
+    pub(super) id: EventId,
+    pub(super) position: Position,
+}
+
+/// The facts of the store about a mark whose event it does not have.
+pub(super) struct Absence {
+    pub(super) head: u64,
+    pub(super) floor: u64,
+    /// True if the event of that number was purged.
+    pub(super) is_purged: bool,
+    /// The number of purged events of the shard after `through`, up to `floor`.
+    pub(super) purged_later: u64,
+}
+
+impl Mark {
+    pub(super) const OLDEST: Self = Self::empty(NUMBER_MAX);
+
+    pub(super) const fn empty(through: u64) -> Self {
+        Self { last: None, through, is_expired: false }
+    }
+
+    pub(super) fn after(id: EventId) -> Self {
+        Self { last: Some(id), through: id.number, is_expired: false }
+    }
+
+    /// Returns the number of the last event, or 0.
+    pub(super) fn number(self) -> u64 {
+        self.last.map_or(0, |it| it.number)
+    }
+
+    /// Returns the text of format 1: the version, a number, the event's checksum or 0, and a hash that binds the actor.
+    pub(super) fn position(self, kind: &str, key: &str) -> Position {
+        let (number, checksum) = self.last.map_or((self.through, 0), |it| (it.number, it.checksum));
+        let check = hash([place(kind.as_bytes()), place(key.as_bytes()), number, checksum]) >> 32;
+        format!("1.{number:x}.{checksum:x}.{check:x}").into()
+    }
+
+    pub(super) fn parse(position: &Position, kind: &str, key: &str) -> Option<Self> {
+        let mut parts = position.as_str().strip_prefix("1.")?.split('.');
+        let mut next = || u64::from_str_radix(parts.next()?, 16).ok();
+        let (number, checksum) = (next().filter(|it| *it <= NUMBER_MAX)?, next()?);
+        let mark = match (number, checksum) {
+            (_, 0) => Self::empty(number),
+            (0, _) => return None,
+            _ => Self::after(EventId { number, checksum }),
+        };
+        (mark.position(kind, key) == *position).then_some(mark)
+    }
+
+    /// Checks that the stored events follow this mark, although its own event is not among them.
+    pub(super) fn check(self, absence: &Absence) -> Result<Self, FeedError> {
+        let Absence { head, floor, is_purged, purged_later } = *absence;
+        if self.number() > head || self.number() > floor && !is_purged {
+            Err(FeedError::Restored)
+        } else if is_purged || floor.saturating_sub(self.through) > purged_later {
+            Err(FeedError::Expired)
+        } else {
+            Ok(Self { is_expired: self.last.is_some(), ..self })
+        }
+    }
+}
+
+impl Entry {
+    pub(super) fn new(kind: &str, row: EventRow) -> Self {
+        let id = id_of(&row);
+        Self { id, position: Mark::after(id).position(kind, &row.key), row: row.into() }
+    }
+}
+
+impl Borrow<EventRow> for Entry {
+    fn borrow(&self) -> &EventRow {
+        &self.row
+    }
+}
+
+/// Returns the identity of an event. This never changes, because clients keep positions.
+pub(super) fn id_of(row: &EventRow) -> EventId {
+    let checksum = hash([row.at.cast_unsigned(), place(row.json.as_bytes())]) >> 16;
+    EventId { number: row.number, checksum: checksum | 1 }
+}
+
+fn hash(parts: impl IntoIterator<Item = u64>) -> u64 {
+    parts.into_iter().fold(0, |sum, part| mixed(sum.wrapping_add(0x9e37_79b9_7f4a_7c15) ^ part))
+}

@@ -1,0 +1,208 @@
+//! One feed of events. It has no task, and holds at most one page.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{BoxStream, once, unfold};
+use futures_util::{FutureExt, StreamExt};
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+use tokio::task::coop::consume_budget;
+use umbel_actors::live::{Feed, FeedError, Position, Progress, Recorded, Start};
+
+use super::mark::{Entry, Mark};
+use super::ring::{Next, Through};
+use super::source::{EVENTS_MAX, Page, Query};
+use super::tail::{Anchor, stopped};
+use super::{Feeds, Subject, TailGuard};
+use crate::inbox::Inbox;
+use crate::limits::{self, duration, reason};
+use crate::probe::{Origin, observed};
+
+/// A feed whose events are not decoded.
+pub(crate) struct Untyped {
+    entries: BoxStream<'static, Result<Entry, FeedError>>,
+    started: Box<dyn Fn() -> BoxFuture<'static, Option<Position>> + Send + Sync>,
+}
+
+struct Reader {
+    guard: TailGuard,
+    changes: watch::Receiver<()>,
+    /// Taken by the first read.
+    start: Option<(Anchor, Begin)>,
+    mark: Mark,
+    /// The number of the last event that is older than the feed.
+    history: u64,
+    /// A page with unread events, and the index of the next one.
+    page: Option<(Arc<Page>, usize)>,
+    /// True if the store has had no further event, and the ring has not changed since.
+    has_all: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Begin {
+    Oldest,
+    Latest(usize),
+    After(Mark),
+}
+
+impl Feeds {
+    /// Returns the events of an actor. Its first read begins at once.
+    pub(crate) fn events(
+        self: &Arc<Self>,
+        kind: &'static str,
+        inbox: &Arc<Inbox>,
+        key: &str,
+        from: Start,
+    ) -> Result<Untyped, FeedError> {
+        let key = limits::name("key", key).map_err(FeedError::Failed)?;
+        let (begin, origin) = match from {
+            Start::Oldest => (Begin::Oldest, Origin::Oldest),
+            Start::Latest(count) => (Begin::Latest(count), Origin::Latest(count)),
+            Start::After(position) => {
+                let mark = Mark::parse(&position, kind, &key).ok_or(FeedError::InvalidPosition)?;
+                (Begin::After(mark), Origin::After(mark.through))
+            }
+            other => return Err(FeedError::Failed(format!("events cannot begin at {other:?}"))),
+        };
+        let guard = self.join(kind, inbox, Subject::Events(key.clone()));
+        let anchor = guard.tail.anchor(matches!(begin, Begin::Latest(_)));
+        let reader = Box::new(Reader {
+            changes: guard.tail.changed.subscribe(),
+            guard,
+            start: Some((anchor.clone(), begin)),
+            mark: Mark::OLDEST,
+            history: 0,
+            page: None,
+            has_all: false,
+        });
+        let entries =
+            unfold(reader, |mut reader| async move { Some((reader.next().await, reader)) });
+        let entries = observed(self.source.store.feed_probe(), kind, &key, origin, entries.boxed());
+        let started = move || {
+            let key = key.clone();
+            let position = move |end: Option<Mark>| Some(begin.at_end(end?)?.position(kind, &key));
+            anchor.clone().mark().map(position).boxed()
+        };
+        Ok(Untyped { entries, started: Box::new(started) })
+    }
+}
+
+impl Untyped {
+    pub(crate) fn failed(why: FeedError) -> Self {
+        Self { entries: once(ready(Err(why))).boxed(), started: Box::new(|| ready(None).boxed()) }
+    }
+
+    pub(crate) fn decode<E: DeserializeOwned + 'static>(self) -> Feed<Recorded<E>> {
+        let decode = |entry: Result<Entry, FeedError>| {
+            let Entry { row, position, .. } = entry?;
+            match serde_json::from_str(&row.json) {
+                Ok(event) => Ok(Recorded::new(event, position, UNIX_EPOCH + duration(row.at))),
+                Err(why) => Err(FeedError::Undecodable { position, why: reason(&why.to_string()) }),
+            }
+        };
+        Feed::of_results(self.entries.map(decode)).with_start(self.started)
+    }
+}
+
+impl Begin {
+    /// Returns the end of the events, if a feed without a position begins there.
+    fn at_end(self, end: Mark) -> Option<Mark> {
+        match self {
+            Self::After(_) => None,
+            Self::Latest(0) => Some(end),
+            Self::Oldest | Self::Latest(_) => end.last.is_none().then_some(end),
+        }
+    }
+}
+
+impl Reader {
+    async fn next(&mut self) -> Result<Entry, FeedError> {
+        consume_budget().await;
+        let entry = self.find().await?;
+        self.mark = Mark::after(entry.id);
+        if entry.id.number <= self.history {
+            Progress::report_history();
+        }
+        Ok(entry)
+    }
+
+    /// Waits for the next event. The rare steps are boxed, so that an idle reader is small.
+    async fn find(&mut self) -> Result<Entry, FeedError> {
+        if self.start.is_some()
+            && let Some(first) = Box::pin(self.begin()).await?
+        {
+            return Ok(first);
+        }
+        loop {
+            if let Some((page, index)) = self.page.take()
+                && let Some(entry) = page.entries.get(index).cloned()
+            {
+                self.page = Some((page, index + 1));
+                return Ok(entry);
+            }
+            self.has_all &= !self.changes.borrow_and_update().has_changed();
+            match self.guard.tail.ring(|ring| ring.next(self.mark))? {
+                Next::Event(entry) => return Ok(entry),
+                Next::Wait(through) => self.wait(Some(through)).await,
+                Next::Unknown if self.has_all => self.wait(None).await,
+                Next::Unknown => Box::pin(self.read()).await?,
+            }
+        }
+    }
+
+    async fn wait(&mut self, through: Option<Through>) {
+        // The guard keeps the sender.
+        let _ = self.changes.changed().await;
+        self.has_all = false;
+        if let Some(through) = through.as_deref().and_then(|it| it.get()) {
+            self.mark.through = *through;
+        }
+    }
+
+    async fn read(&mut self) -> Result<(), FeedError> {
+        let page = self.guard.tail.page(Query::Next(self.mark)).await?;
+        self.has_all = !page.has_more;
+        if page.entries.is_empty() {
+            self.mark = Mark { through: page.head, ..page.mark };
+        }
+        self.page = Some((page, 0));
+        Ok(())
+    }
+
+    /// Finds the start. Returns the first event, if that is the way to it.
+    async fn begin(&mut self) -> Result<Option<Entry>, FeedError> {
+        let Some((anchor, begin)) = self.start.take() else { return Ok(None) };
+        let tail = &self.guard.tail;
+        let end = anchor.mark().await.ok_or_else(|| tail.failure().unwrap_or_else(stopped))?;
+        (self.mark, self.history) = (end, end.number());
+        match begin {
+            _ if begin.at_end(end).is_some() => {
+                Progress::report_start(end.position(tail.kind, tail.subject.key()));
+            }
+            Begin::Oldest => self.mark = Mark::OLDEST,
+            Begin::After(mark) => self.mark = mark,
+            Begin::Latest(count) => match tail.ring(|ring| ring.back(end, count))? {
+                Some(first) => return Ok(Some(first)),
+                None => self.go_back(count).await?,
+            },
+        }
+        Ok(None)
+    }
+
+    /// Finds the page that begins `count` events before the mark.
+    async fn go_back(&mut self, mut count: usize) -> Result<(), FeedError> {
+        let mut last = self.mark.number();
+        while count > 0 && last > 0 {
+            let page =
+                self.guard.tail.page(Query::Back { last, limit: count.min(EVENTS_MAX) }).await?;
+            let Some(first) = page.entries.first() else { break };
+            last = first.id.number.saturating_sub(1);
+            count = if page.has_more { count.saturating_sub(page.entries.len()) } else { 0 };
+            self.page = Some((page, 0));
+        }
+        Ok(())
+    }
+}
