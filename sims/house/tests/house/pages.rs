@@ -14,6 +14,9 @@ const GUIDE: &str = "docs/guides/simulation.md";
 /// The pages whose code the test in `examples/tutorial` compares with the programs of that package.
 pub(crate) const TUTORIAL: &str = "docs/tutorial/";
 
+/// The page whose code is that of the package `examples/chat`.
+const CHAT: &str = "docs/guides/chat.md";
+
 fn check(pages: &[(String, String)], doctests: &str) -> Vec<String> {
     let contents = pages.iter().find(|(page, _)| page == CONTENTS).map_or("", |(_, text)| text);
     let listed: Vec<_> = links(contents).map(|(file, _)| target(CONTENTS, file)).collect();
@@ -23,7 +26,7 @@ fn check(pages: &[(String, String)], doctests: &str) -> Vec<String> {
             violations.push(format!("{CONTENTS} has no link to {page}"));
         }
         let has_rust = text.lines().any(|line| line.trim_start().starts_with("```rust"));
-        let is_compiled_elsewhere = page == GUIDE || page.starts_with(TUTORIAL);
+        let is_compiled_elsewhere = page == GUIDE || page == CHAT || page.starts_with(TUTORIAL);
         if has_rust
             && !is_compiled_elsewhere
             && !doctests.contains(&format!("include_str!(\"../{page}\")"))
@@ -38,6 +41,15 @@ fn check(pages: &[(String, String)], doctests: &str) -> Vec<String> {
 fn every_page_is_in_the_contents_and_its_code_is_compiled() {
     let doctests = std::fs::read_to_string(root().join(DOCTESTS)).expect("the file is there");
     none(&check(&files(&root(), &[".md"]), &doctests));
+}
+
+#[test]
+fn the_guide_of_the_chat_shows_the_code_of_the_example() {
+    let read = |file: &str| std::fs::read_to_string(root().join(file)).expect("the file is there");
+    let (guide, program) = (read(CHAT), read("examples/chat/src/lib.rs"));
+    let blocks = guide.split("```rust\n").skip(1).filter_map(|it| it.split("```").next());
+    let (_, code) = program.split_once("\n\n").expect("the file begins with a comment");
+    assert_eq!(blocks.collect::<Vec<_>>().join("\n"), code);
 }
 
 #[test]
