@@ -135,7 +135,9 @@ fn check_dependency(
     let folder = member.folder;
     // With `workspace = true`, cargo allows neither a path, a version, a git address nor another
     // name. All of that is in the root manifest, which is checked as well.
-    if !inherits(Some(dependency)) {
+    // The simulator is published, and the workspace's entry of `umbel` has no version.
+    let needs_version = folder == "sims" && name == FRONT_DOOR;
+    if !inherits(Some(dependency)) && !needs_version {
         violations.push(format!("{folder}: {name} is not the workspace's: say `workspace = true`"));
     }
     let allowed = if name == TESTKIT {
