@@ -59,6 +59,7 @@ bench:
 	$(CARGO) bench -p umbel-protocol --bench peers
 	$(CARGO) bench -p umbel-ownership --bench ownership -- --json
 	$(CARGO) bench -p umbel-cluster-durable --bench durable -- --json
+	$(CARGO) bench -p chat --bench feeds -- --json
 	$(CARGO) bench -p umbel-cluster-services --bench services -- --json
 	$(CARGO) bench -p umbel-agents --bench agents
 	$(CARGO) bench -p umbel-trail --bench trail

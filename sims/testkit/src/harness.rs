@@ -157,6 +157,11 @@ impl Sample {
         Self { ops, elapsed, cpu: None, latencies: Latencies::new() }
     }
 
+    /// Sets the latencies, for a case that times only a part of each operation.
+    pub fn with_latencies(self, latencies: Latencies) -> Self {
+        Self { latencies, ..self }
+    }
+
     /// Adds the CPU time of another process that took part.
     pub fn add_cpu(&mut self, other: Option<Duration>) {
         self.cpu = self.cpu.zip(other).map(|(own, other)| own + other);
