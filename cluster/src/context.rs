@@ -440,6 +440,10 @@ impl LaneHost for NodeContext {
         self.owner()?.locate(path)
     }
 
+    fn application(&self) -> Option<(System, tokio::runtime::Handle)> {
+        Some((self.system.clone(), self.runtimes.application.clone()))
+    }
+
     fn fences(&self) -> Option<&Fences> {
         Some(&self.fences)
     }
