@@ -10,6 +10,7 @@ mod manual;
 mod singletons;
 mod site;
 mod subject;
+mod watches;
 
 use std::time::Duration;
 

@@ -17,3 +17,4 @@ mod reports;
 mod services;
 mod upgrades;
 mod values;
+mod watches;

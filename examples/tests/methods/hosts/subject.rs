@@ -140,6 +140,10 @@ macro_rules! subject {
                 sleep(time).await;
             }
 
+            pub fn divide(&self, by: u32) -> u32 {
+                self.count / by
+            }
+
             pub fn crash(&self) {
                 panic!("crashed");
             }
