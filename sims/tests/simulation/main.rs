@@ -36,6 +36,7 @@ mod life_cycle;
 mod mutants;
 mod network;
 mod operations;
+mod presence;
 mod programs;
 mod quorum;
 mod regressions;

@@ -10,5 +10,6 @@ mod http_ends;
 mod http_paths;
 mod kinds;
 mod owned;
+mod presence;
 mod processes;
 mod stored;
