@@ -94,6 +94,11 @@ fn a_mistake_in_a_durable_actor_gets_advice() {
 }
 
 #[test]
+fn a_stream_that_borrows_or_has_no_host_gets_advice() {
+    check(&Rustc::new(), "mistakes/streams.rs", &UNUSED);
+}
+
+#[test]
 fn a_second_block_for_a_type_is_explained() {
     check(&Rustc::new(), "mistakes/twice.rs", &UNUSED);
     check(&Rustc::new(), "mistakes/apart.rs", &UNUSED);

@@ -9,6 +9,7 @@ mod handles;
 mod manual;
 mod singletons;
 mod site;
+mod streams;
 mod subject;
 mod watches;
 
