@@ -90,10 +90,11 @@ impl<V: DeserializeOwned + Send + Sync + 'static> Presence<V> {
         Feed::of_results(stream::poll_fn(move |cx| reader.poll_change(cx).map(Some)))
     }
 
-    /// Returns the current members. Those of a node that is not linked, or does not answer within 2 s, are absent.
+    /// Returns the current members of this node and of the linked nodes.
     ///
     /// # Errors
-    /// Returns a [`FeedError`] if the name is too long, or if the node has too many rooms or has stopped.
+    /// Returns a [`FeedError`] if a node that is known to use the room has not sent its members within 2 s, if the name
+    /// is too long, or if this node has too many rooms or has stopped.
     pub async fn members(&self) -> Result<BTreeMap<MemberId, V>, FeedError> {
         let reader = Reader::watch(&self.hub, &self.room);
         let members = poll_fn(|cx| reader.poll_members(cx)).await?;

@@ -20,6 +20,8 @@ pub(super) struct Link {
     /// The numbers of this node's last rooms that were sent to the peer, and that it has answered.
     pub(super) announced: u64,
     pub(super) answered: u64,
+    /// This node's rooms up to this number were ready before the link, and have not waited for it.
+    ready_before: u64,
     /// True if the peer has ever sent a member.
     pub(super) has_members: bool,
     /// The time at which the unconfirmed packet was sent.
@@ -41,6 +43,15 @@ struct Unsent {
 }
 
 impl Link {
+    pub(super) fn new(ready_before: u64) -> Self {
+        Self { ready_before, ..Self::default() }
+    }
+
+    /// Returns whether the peer uses a room that has waited for it, and has not sent all its members.
+    pub(super) fn owes_members(&self, room: u64, name: &str) -> bool {
+        room > self.ready_before.max(self.answered) && self.wanted.contains_key(name)
+    }
+
     /// Handles the parts of a packet that concern no room.
     pub(super) fn heard(&mut self, packet: &Packet) {
         self.owes_confirmation |= packet.has_news();

@@ -59,8 +59,7 @@ impl Reader {
     pub(super) fn poll_members(&self, cx: &mut Context<'_>) -> Poll<Result<List, FeedError>> {
         let user = self.user.clone()?;
         let budget = ready!(coop::poll_proceed(cx));
-        let list =
-            ready!(self.hub.update(|table| table.poll(user, cx.waker(), |room| Some(room.list()))));
+        let list = ready!(self.hub.update(|table| table.poll_list(user, cx.waker())));
         budget.made_progress();
         Poll::Ready(list)
     }

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::sync::Arc;
-use std::task::{Poll, Waker};
+use std::task::{Poll, Waker, ready};
 use std::time::Duration;
 
 use super::change::MemberId;
 use super::link::Link;
 use super::packet::{NAME_BYTES_MAX, Packet, Update};
-use super::room::{Deferred, Room};
+use super::room::{Deferred, List, Room};
 use super::value::Value;
 use crate::live::error::FeedError;
 
@@ -147,6 +147,16 @@ impl Table {
         Poll::Pending
     }
 
+    /// Returns the members for a user that reads no later changes, and so must not get a part of them.
+    pub(super) fn poll_list(&mut self, user: User, waker: &Waker) -> Poll<Result<List, FeedError>> {
+        let (name, list) = ready!(self.poll(user, waker, |it| Some((it.name.clone(), it.list()))))?;
+        if self.links.values().any(|it| it.owes_members(user.room, &name)) {
+            let why = "a node that uses the room has not sent its members in time";
+            return Poll::Ready(Err(FeedError::Interrupted(why.to_owned())));
+        }
+        Poll::Ready(Ok(list))
+    }
+
     /// Takes all links that are up, each with its new packets. Returns the packets to send.
     pub(super) fn exchange(
         &mut self,
@@ -164,7 +174,7 @@ impl Table {
             for packet in packets {
                 self.receive(id, packet);
             }
-            let link = self.links.entry(id).or_default();
+            let link = self.links.entry(id).or_insert_with(|| Link::new(self.ready));
             let rooms = self
                 .rooms
                 .range(link.announced + 1..)
@@ -184,7 +194,7 @@ impl Table {
         if packet.origin == self.origin {
             return;
         }
-        let link = self.links.entry(link).or_default();
+        let link = self.links.entry(link).or_insert_with(|| Link::new(self.ready));
         let origin = *link.origin.get_or_insert(packet.origin);
         link.heard(&packet);
         for name in packet.closed {

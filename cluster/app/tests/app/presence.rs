@@ -40,6 +40,7 @@ impl Sites {
                 .config(config)
                 .listen("127.0.0.1:0")
                 .control_thread(true)
+                .hung_after(PATIENCE)
         };
         let a = node("a").start().await.unwrap();
         let b = node("b").join(a.address()).start().await.unwrap();

@@ -301,6 +301,33 @@ fn a_peer_that_never_answers_gets_one_packet_and_delays_only_the_first_room() {
 }
 
 #[test]
+fn a_single_list_fails_only_while_a_peer_with_the_room_is_late() {
+    let count = |net: &mut Net, client: usize| {
+        let list = net.tables[0].poll_list(net.clients[client].user, Waker::noop());
+        list.map(|it| it.ok().map(|it| it.len()))
+    };
+    let mut net = Net::new();
+    net.enter(1, "hall", Some(0));
+    net.settle();
+    net.enter(0, "hall", None);
+    net.enter(0, "empty", None);
+    net.deliver(0, 0);
+    assert_eq!(count(&mut net, 1), Poll::Pending);
+    net.step(Step::Wait);
+    net.deliver(0, 0);
+    assert_eq!(count(&mut net, 1), Poll::Ready(None));
+    assert_eq!(count(&mut net, 2), Poll::Ready(Some(0)));
+    net.settle();
+    assert_eq!(count(&mut net, 1), Poll::Ready(Some(1)));
+
+    // The peer of a new link is not late.
+    net.step(Step::Connect(0, 1));
+    net.deliver(1, 1);
+    net.deliver(0, 1);
+    assert_eq!(count(&mut net, 1), Poll::Ready(Some(0)));
+}
+
+#[test]
 fn a_new_link_carries_many_rooms_in_few_packets() {
     let mut net = Net::new();
     for number in 0..20_000 {
