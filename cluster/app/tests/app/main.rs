@@ -1,6 +1,7 @@
 //! Tests of whole applications.
 
 mod agents;
+mod browsers;
 mod cancelled_end;
 mod code;
 mod deployments;

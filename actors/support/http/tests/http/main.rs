@@ -1,5 +1,6 @@
 //! Tests of the HTTP server, with real clients.
 
+mod events;
 mod http2;
 mod metrics;
 mod misbehavior;
