@@ -115,6 +115,12 @@ pub mod pages {
     pub mod postgres {}
     #[doc = include_str!("../docs/guides/http-routes.md")]
     pub mod http_routes {}
+    #[doc = include_str!("../docs/guides/browsers.md")]
+    pub mod browsers {}
+    #[doc = include_str!("../docs/guides/streams.md")]
+    pub mod streams {}
+    #[doc = include_str!("../docs/guides/presence.md")]
+    pub mod presence {}
     #[doc = include_str!("../docs/guides/interfaces.md")]
     pub mod interfaces {}
     #[doc = include_str!("../docs/guides/mailboxes.md")]
