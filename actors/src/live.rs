@@ -8,6 +8,7 @@ pub(crate) mod presence;
 mod progress;
 mod recorded;
 mod remote;
+mod sender;
 mod source;
 
 #[doc(no_inline)]
@@ -24,3 +25,4 @@ pub use self::progress::Progress;
 #[doc(hidden)]
 pub use self::recorded::Item;
 pub use self::recorded::Recorded;
+pub use self::sender::FeedSender;

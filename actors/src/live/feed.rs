@@ -8,7 +8,6 @@ use futures_util::future::{self, BoxFuture};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 
 use super::error::FeedError;
 use super::origin::Origin;
@@ -44,19 +43,14 @@ impl<T: Send + 'static> Feed<T> {
     ///
     /// A feed that an actor or an entity creates belongs to that incarnation. If it stops, fails or moves first, the
     /// reader gets the items that are ready, and then [`FeedError::Interrupted`].
+    ///
+    /// For items from another task or actor, use [`Feed::channel`], which notices the failure of that sender.
     pub fn new(items: impl Stream<Item = T> + Send + 'static) -> Self {
         Self::of_results(Source::new(items.boxed(), Origin::current()))
     }
 
     pub(super) fn of_error(why: FeedError) -> Self {
         Self::of_results(stream::iter([Err(why)]))
-    }
-}
-
-/// Creates a feed of a channel's items, as [`Feed::new`] does.
-impl<T: Send + 'static> From<mpsc::Receiver<T>> for Feed<T> {
-    fn from(mut items: mpsc::Receiver<T>) -> Self {
-        Self::new(stream::poll_fn(move |cx| items.poll_recv(cx)))
     }
 }
 

@@ -24,7 +24,7 @@ pub struct Origin {
     ended: Notify,
     polls: Mutex<Polls>,
     poll_returned: Notify,
-    pub(super) feeds: AtomicUsize,
+    feeds: AtomicUsize,
 }
 
 /// The polls of the incarnation's methods and tasks, by their numbers.
@@ -33,6 +33,9 @@ struct Polls {
     latest: u64,
     running: BTreeSet<u64>,
 }
+
+/// A guard that counts a feed as open, so that its entity is not passivated.
+pub(super) struct OpenFeed(Arc<Origin>);
 
 /// A guard around one poll.
 struct Running<'a>(&'a Origin, u64);
@@ -119,6 +122,19 @@ impl Origin {
         polls.latest += 1;
         polls.running.insert(polls.latest);
         Running(self, polls.latest)
+    }
+}
+
+impl OpenFeed {
+    pub(super) fn new(origin: Arc<Origin>) -> Self {
+        origin.feeds.fetch_add(1, Ordering::Relaxed);
+        Self(origin)
+    }
+}
+
+impl Drop for OpenFeed {
+    fn drop(&mut self) {
+        self.0.feeds.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
@@ -12,7 +11,7 @@ use tokio::task::unconstrained;
 use umbel_supervision::__private::contained::{self, Contained};
 
 use super::error::FeedError;
-use super::origin::Origin;
+use super::origin::{OpenFeed, Origin};
 
 /// Maximum number of ready items that are read after the end of their actor.
 const ITEMS_AFTER_END_MAX: usize = 1 << 16;
@@ -28,6 +27,7 @@ pub(super) struct Source<T> {
 
 /// The part of a source that follows its origin.
 struct Dependence {
+    _open: OpenFeed,
     origin: Arc<Origin>,
     /// Resolves to whether the feed is complete.
     outcome: BoxFuture<'static, bool>,
@@ -86,13 +86,12 @@ impl<T> Stream for Source<T> {
 
 impl Dependence {
     fn new(origin: Arc<Origin>) -> Self {
-        origin.feeds.fetch_add(1, Ordering::Relaxed);
         let watched = origin.clone();
         let outcome = Box::pin(async move {
             watched.ended().await;
             false
         });
-        Self { origin, outcome, items_after_end: 0 }
+        Self { _open: OpenFeed::new(origin.clone()), origin, outcome, items_after_end: 0 }
     }
 
     /// Begins to find out whether the stream has ended by itself.
@@ -104,12 +103,6 @@ impl Dependence {
     fn count_late_item(&mut self) -> Result<(), FeedError> {
         self.items_after_end += 1;
         if self.items_after_end > ITEMS_AFTER_END_MAX { Err(ended()) } else { Ok(()) }
-    }
-}
-
-impl Drop for Dependence {
-    fn drop(&mut self) {
-        self.origin.feeds.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -10,7 +10,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use umbel_actors::__private::owned::{Locator, Stamp};
 use umbel_actors::codec::{self, EncodeError, Limits};
 use umbel_actors::wire::{
@@ -60,6 +60,7 @@ pub(crate) struct DataLane {
     is_lost: watch::Sender<bool>,
     /// The payload size up to which no message uses the bulk lane.
     small_bytes_max: usize,
+    feeds: Arc<Semaphore>,
     pub(super) traces: Option<Arc<dyn Traces>>,
     peer_shuts_down_first: AtomicBool,
 }
@@ -119,6 +120,7 @@ impl DataLane {
             running_lanes: AtomicUsize::new(0),
             is_lost: watch::Sender::new(false),
             small_bytes_max: bounds.bulk_bytes_min.min(bounds.frame_bytes_max / 2),
+            feeds: Arc::new(Semaphore::new(Link::FEEDS_MAX)),
             peer_shuts_down_first: AtomicBool::new(false),
         })
     }
@@ -451,7 +453,8 @@ impl Wire for DataLane {
 
     fn link(&self) -> Option<Link> {
         let (system, runtime) = self.host.application()?;
-        Some(Link::new(system, runtime, self.is_lost.subscribe(), self.small_bytes_max))
+        let is_lost = self.is_lost.subscribe();
+        Some(Link::new(system, runtime, is_lost, self.small_bytes_max, self.feeds.clone()))
     }
 
     fn expect_answer(&self, pending: Arc<dyn Pending>) -> Result<u64, WireError> {

@@ -130,6 +130,10 @@ impl Pump {
         link: &Link,
     ) -> Result<u64, FeedError> {
         let mut batches = Contained::new(Batches { items, next: None, end: None, written: 0 });
+        let _permit = link.feeds.try_acquire().map_err(|_| {
+            let max = Link::FEEDS_MAX;
+            FeedError::Interrupted(format!("one node can read at most {max} feeds from another"))
+        })?;
         loop {
             if let Some(end) = batches.end.take() {
                 return end.map(|()| batches.written);

@@ -205,6 +205,41 @@ fn a_feed_travels_as_an_argument_and_with_values_that_need_names() {
     });
 }
 
+#[test]
+fn a_channel_keeps_its_entity_and_is_complete_only_if_its_sender_has_finished() {
+    in_memory(async |Site { log, .. }| {
+        let (unfinished, finished) = (log.channel().await.unwrap(), log.channel().await.unwrap());
+        sleep(150 * SECOND).await;
+        log.finish_last().await.unwrap();
+        log.crash().await.unwrap_err();
+        assert_eq!(read(unfinished).await, (vec![1], "interrupted"));
+        assert_eq!(read(finished).await, (vec![1], "complete"));
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_of_a_plain_task_interrupts_its_channel() {
+    let (sender, feed) = Feed::channel(0);
+    tokio::spawn(async move {
+        sender.send(1).await.unwrap();
+        panic!("on purpose");
+    });
+    assert_eq!(read(feed).await, (vec![1], "interrupted"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_beyond_the_limit_of_a_link_is_interrupted() {
+    let site = remote_actor().await;
+    let mut feeds = Vec::new();
+    while feeds.len() < 32_768 {
+        feeds.extend(site.log.empty_feeds(128).await.unwrap());
+    }
+    sleep(SECOND).await;
+    assert_eq!(read(site.log.texts(vec![1]).await.unwrap()).await, (vec![], "interrupted"));
+    assert_eq!(read(feeds.pop().unwrap()).await.1, "complete");
+    assert_eq!(read(site.log.texts(vec![1]).await.unwrap()).await.1, "complete");
+}
+
 struct Job;
 
 /// A sender whose `Drop` blocks after it has closed the channel.
@@ -224,8 +259,8 @@ impl Drop for Slow {
 
 #[umbel::actor]
 impl Job {
-    pub fn feed(&self, items: mpsc::Receiver<u8>) -> Feed<u8> {
-        items.into()
+    pub fn feed(&self, mut items: mpsc::Receiver<u8>) -> Feed<u8> {
+        Feed::new(stream::poll_fn(move |cx| items.poll_recv(cx)))
     }
 
     #[local]

@@ -62,7 +62,7 @@ impl Block {
                 return None;
             }
         };
-        block.has_feeds |= block.options.durable.is_none() && streams::mentions(item, "Feed");
+        block.has_feeds |= block.options.durable.is_none() && streams::names_feed(item);
         block.check_options(mistakes);
         block.check_names(mistakes);
         for parameter in block.generics.clone().type_params().map(|it| &it.ident) {

@@ -10,7 +10,7 @@ use syn::{
 
 use super::options::Options;
 use super::spans::at;
-use super::spelling;
+use super::{quiet, spelling};
 
 /// Returns the `impl Stream` in a return type, and the number of `Result`s and `Option`s around it.
 fn find(of: &mut Type) -> Option<(&mut Type, usize)> {
@@ -123,17 +123,33 @@ pub(super) fn obstacle(options: &Options, is_local: bool) -> Option<&'static str
 
 /// Returns code that fails with `why` if a type is Umbel's feed. A program may have its own of that name.
 pub(super) fn refuse_feed(of: &Type, why: &str) -> Option<TokenStream> {
+    let quiet = quiet();
     let check = quote! {
+        #quiet
         const _: () = {
             use ::umbel::__private::IsNoHandle as _;
             ::core::assert!(!<::umbel::__private::Stored<#of>>::UMBEL_IS_FEED, #why);
         };
     };
-    mentions(of, "Feed").then(|| at(of.span(), check))
+    names_feed(of).then(|| at(of.span(), check))
+}
+
+/// Returns whether code contains `Feed<`. A `Feed` without a parameter is the program's own type.
+pub(super) fn names_feed(code: &dyn ToTokens) -> bool {
+    let mut follows_name = false;
+    code.to_token_stream().into_iter().any(|token| {
+        let is_found = match &token {
+            TokenTree::Group(it) => names_feed(&it.stream()),
+            TokenTree::Punct(it) => follows_name && it.as_char() == '<',
+            _ => false,
+        };
+        follows_name = matches!(&token, TokenTree::Ident(it) if it == "Feed");
+        is_found
+    })
 }
 
 /// Returns whether code contains a name.
-pub(super) fn mentions(code: &dyn ToTokens, name: &str) -> bool {
+fn mentions(code: &dyn ToTokens, name: &str) -> bool {
     code.to_token_stream().into_iter().any(|token| match token {
         TokenTree::Group(it) => mentions(&it.stream(), name),
         TokenTree::Ident(it) => it == name,

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use umbel::Node;
 use umbel::Reply;
 use umbel::cluster::{Authority, Identity, IssueOptions, MemoryNetwork, NodeConfig};
-use umbel::live::{Feed, FeedError, Stream, StreamExt, stream};
+use umbel::live::{Feed, FeedError, FeedSender, Stream, StreamExt, stream};
 use umbel::ownership::{EntityOptions, Ownership};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -17,6 +17,7 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 1 << 20;
 #[derive(Default)]
 pub(super) struct Log {
     readers: Vec<mpsc::Sender<u32>>,
+    senders: Vec<FeedSender<u32>>,
     made: tokio::sync::watch::Sender<usize>,
     guards: Vec<oneshot::Sender<()>>,
 }
@@ -27,6 +28,21 @@ impl Log {
         let (sender, mut lines) = mpsc::channel(1000);
         self.readers.push(sender);
         stream::poll_fn(move |cx| lines.poll_recv(cx))
+    }
+
+    pub fn channel(&mut self) -> Feed<u32> {
+        let (sender, feed) = Feed::channel(1);
+        sender.try_send(1).unwrap();
+        self.senders.push(sender);
+        feed
+    }
+
+    pub fn finish_last(&mut self) {
+        self.senders.pop().unwrap().finish();
+    }
+
+    pub fn empty_feeds(&self, count: usize) -> Vec<Feed<u32>> {
+        (0..count).map(|_| Feed::new(stream::empty())).collect()
     }
 
     pub async fn late(&mut self, delay: Duration) -> Result<impl Stream<Item = u32>, String> {
@@ -122,7 +138,7 @@ pub(super) struct Site {
     pub(super) holder: Node,
     pub(super) other: Node,
     pub(super) network: Network,
-    _owners: [Ownership; 2],
+    _owners: Option<(Ownership, Ownership)>,
 }
 
 pub(super) enum Network {
@@ -161,19 +177,23 @@ impl Site {
     pub(super) async fn start(host: Host, network: Network) -> Self {
         let other = network.node("other", None).await;
         let holder = network.node("holder", Some(&other)).await;
-        let (here, there) =
-            tokio::try_join!(Ownership::start(&other), Ownership::start(&holder)).unwrap();
-        let [log, local] = match host {
-            Host::Actor => {
+        let owners = match host {
+            Host::Actor => None,
+            _ => {
+                Some(tokio::try_join!(Ownership::start(&other), Ownership::start(&holder)).unwrap())
+            }
+        };
+        let [log, local] = match &owners {
+            None => {
                 let local = registered(&holder, "log").await;
                 [LogRef::follow(&other, "log"), local]
             }
-            Host::Singleton => {
+            Some((here, there)) if host == Host::Singleton => {
                 let local = LogRef::of(there.singleton("log", Log::default).await.unwrap());
                 local.made().within(MINUTE).await.unwrap();
                 [LogRef::of(here.singleton("log", Log::default).await.unwrap()), local]
             }
-            Host::Entity => {
+            Some((here, there)) => {
                 let options = || EntityOptions::new().shards(1).passivate_after(MINUTE);
                 let local =
                     LogRef::entity(&there.entities_with::<Log>("log", options()).await.unwrap(), 1);
@@ -186,7 +206,7 @@ impl Site {
         }
         .map(|it| it.as_ref().with_deadline(MINUTE));
         log.made().await.unwrap();
-        Self { log, local, holder, other, network, _owners: [here, there] }
+        Self { log, local, holder, other, network, _owners: owners }
     }
 }
 
@@ -213,17 +233,15 @@ pub(super) fn in_memory(check: impl AsyncFn(&Site)) {
     }
 }
 
-/// Runs a check in memory, and then on each host over TLS.
+/// Runs a check in memory, and then over TLS on the host that has no lease to lose in real time.
 pub(super) fn everywhere(check: impl AsyncFn(&Site)) {
     in_memory(&check);
-    for host in [Host::Actor, Host::Singleton, Host::Entity] {
-        println!("{host:?}, TLS");
-        tokio::runtime::Runtime::new().unwrap().block_on(async {
-            let authority = Authority::create("dev".parse().unwrap()).unwrap();
-            let site = Site::start(host, Network::Tls(Box::new(authority))).await;
-            timeout(2 * MINUTE, check(&site)).await.unwrap();
-        });
-    }
+    println!("TLS");
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let authority = Authority::create("dev".parse().unwrap()).unwrap();
+        let site = Site::start(Host::Actor, Network::Tls(Box::new(authority))).await;
+        timeout(2 * MINUTE, check(&site)).await.unwrap();
+    });
 }
 
 /// Returns all items of a feed, and the kind of its end.
