@@ -1,5 +1,6 @@
 //! Methods that return a stream.
 
+mod names;
 mod site;
 
 use std::time::Duration;
