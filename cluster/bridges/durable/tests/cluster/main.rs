@@ -5,6 +5,7 @@ mod busy;
 mod callers;
 mod databases;
 mod deployments;
+mod feeds;
 mod log;
 mod nodes;
 mod outages;
