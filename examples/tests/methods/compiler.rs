@@ -24,7 +24,12 @@ fn check(rustc: &Rustc, file: &str, options: &[&str]) -> usize {
     let mut by_line = BTreeMap::<usize, Vec<&Value>>::new();
     for diagnostic in &diagnostics {
         let place = items(&diagnostic["spans"]).find(|span| span["is_primary"] == true);
-        if let Some(place) = place.filter(|place| place["file_name"] == *path) {
+        // A failed assertion of a constant is inside `assert!`. The compiler prints the place of that call.
+        let is_assertion = diagnostic["code"]["code"] == "E0080";
+        let mut places = std::iter::successors(place, |&it| {
+            it["expansion"].get("span").filter(|_| is_assertion)
+        });
+        if let Some(place) = places.find(|place| place["file_name"] == *path) {
             let line = place["line_start"].as_u64().unwrap();
             by_line.entry(line.try_into().unwrap()).or_default().push(diagnostic);
         }
