@@ -35,6 +35,9 @@ pub enum FeedError {
         position: Position,
         /// The error of the decoder.
         why: String,
+        /// True if the event is less than 10 minutes old. A newer node may have written it during
+        /// an upgrade, so try another node before you skip it.
+        is_recent: bool,
     },
 }
 

@@ -2,7 +2,7 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, once, unfold};
@@ -10,6 +10,7 @@ use futures_util::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
+use umbel_actors::Clock;
 use umbel_actors::live::{Feed, FeedError, Position, Progress, Recorded, Start};
 
 use super::mark::{Entry, Mark};
@@ -21,10 +22,15 @@ use crate::inbox::Inbox;
 use crate::limits::{self, duration, reason};
 use crate::probe::{Origin, observed};
 
+/// Age below which an undecodable event may come from an upgrade that is still under way.
+const RECENT: Duration = Duration::from_secs(600);
+
 /// A feed whose events are not decoded.
 pub(crate) struct Untyped {
     entries: BoxStream<'static, Result<Entry, FeedError>>,
     started: Box<dyn Fn() -> BoxFuture<'static, Option<Position>> + Send + Sync>,
+    /// `None` if the feed has only an error.
+    clock: Option<Arc<dyn Clock>>,
 }
 
 struct Reader {
@@ -86,21 +92,36 @@ impl Feeds {
             let position = move |end: Option<Mark>| Some(begin.at_end(end?)?.position(kind, &key));
             anchor.clone().mark().map(position).boxed()
         };
-        Ok(Untyped { entries, started: Box::new(started) })
+        Ok(Untyped {
+            entries,
+            started: Box::new(started),
+            clock: Some(self.source.system.clock().clone()),
+        })
     }
 }
 
 impl Untyped {
     pub(crate) fn failed(why: FeedError) -> Self {
-        Self { entries: once(ready(Err(why))).boxed(), started: Box::new(|| ready(None).boxed()) }
+        Self {
+            entries: once(ready(Err(why))).boxed(),
+            started: Box::new(|| ready(None).boxed()),
+            clock: None,
+        }
     }
 
     pub(crate) fn decode<E: DeserializeOwned + 'static>(self) -> Feed<Recorded<E>> {
-        let decode = |entry: Result<Entry, FeedError>| {
+        let clock = self.clock;
+        let decode = move |entry: Result<Entry, FeedError>| {
             let Entry { row, position, .. } = entry?;
             match serde_json::from_str(&row.json) {
                 Ok(event) => Ok(Recorded::new(event, position, UNIX_EPOCH + duration(row.at))),
-                Err(why) => Err(FeedError::Undecodable { position, why: reason(&why.to_string()) }),
+                Err(why) => Err(FeedError::Undecodable {
+                    position,
+                    why: reason(&why.to_string()),
+                    is_recent: clock
+                        .as_ref()
+                        .is_some_and(|it| it.now().abs_diff(duration(row.at)) < RECENT),
+                }),
             }
         };
         Feed::of_results(self.entries.map(decode)).with_start(self.started)

@@ -171,6 +171,8 @@ fn last_event(why: FeedError) -> Option<Event> {
         FeedError::InvalidPosition => reset("invalid"),
         FeedError::Expired => reset("expired"),
         FeedError::Restored => reset("restored"),
+        // The next request may reach a node that knows the event's type.
+        FeedError::Undecodable { is_recent: true, .. } => Event::new("unavailable", Value::Null),
         FeedError::Undecodable { position, .. } => {
             Event::new("skipped", Value::Null).at(Some(position))
         }
@@ -191,7 +193,7 @@ fn log(feed: &'static str, why: &FeedError) {
         FeedError::Interrupted(_) => ("interrupted", true),
         FeedError::InvalidPosition | FeedError::Expired => ("reset", true),
         FeedError::Restored => ("reset", false),
-        FeedError::Undecodable { .. } => ("skipped", false),
+        FeedError::Undecodable { is_recent: false, .. } => ("skipped", false),
         _ => ("failed", false),
     };
     metrics::counter!("umbel_http_feed_errors_total", "kind" => kind).increment(1);

@@ -23,7 +23,7 @@ use umbel::http::axum::http::{Request, StatusCode};
 use umbel::http::axum::response::IntoResponse;
 use umbel::http::axum::routing::get;
 use umbel::http::{HttpOptions, HttpServer, LastEventId, Problem, Routes, sse, websocket};
-use umbel::live::FeedError;
+use umbel::live::{FeedError, Start};
 use umbel::modules::{Dependents, HttpConfig, Module, ModuleContext, Runtime, RuntimeOptions};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -303,6 +303,24 @@ impl Room {
     pub fn say(&mut self, line: u32, turn: &mut Turn<Self>) {
         turn.record(&line);
     }
+}
+
+/// A type that the events of [`Room`] do not have.
+#[derive(Serialize, Deserialize)]
+enum Older {
+    Line,
+}
+
+#[tokio::test]
+async fn a_new_event_that_this_node_cannot_decode_is_not_skipped() {
+    let folder = tempfile::tempdir().unwrap();
+    let app = App::builder("rooms").durable::<Room>().isolated(folder.path());
+    let app = app.start().await.unwrap();
+    app.get::<Room>("lobby").say(1_u32).await.unwrap();
+    let events = app.actors::<Room>().events_of::<Older>("lobby", Start::Oldest);
+    let body = soon(to_bytes(sse(events).into_response().into_body(), 1000)).await.unwrap();
+    assert!(body.ends_with(b"\n\nevent: unavailable\ndata: null\n\n"), "{body:?}");
+    soon(app.shutdown(HOUR)).await;
 }
 
 /// Returns the first line and the id of the first event, and disconnects.

@@ -32,7 +32,7 @@ pub struct SseResponse(Feeds);
 /// | event | meaning | the browser reconnects |
 /// |---|---|---|
 /// | `reset` | the position is false, expired or lost in a restore | within 3 s, without a position |
-/// | `skipped` | one event cannot be decoded or encoded | within 3 s, after that event |
+/// | `skipped` | one event cannot be encoded, or still not decoded after 10 minutes | within 3 s, after that event |
 /// | `failed` | the feed has failed | within 30 s |
 /// | `unavailable` | the server cannot serve the feed now | within 30 s |
 /// | `end` | the feed is complete | after a day, unless the page closes it |

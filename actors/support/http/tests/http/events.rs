@@ -37,14 +37,19 @@ async fn read(response: SseResponse) -> (String, u32) {
 #[tokio::test(start_paused = true)]
 async fn each_end_of_a_feed_has_its_event_and_shows_no_detail() {
     let reset = |reason| format!("event: reset\ndata: {{\"reason\":\"{reason}\"}}\nid: -");
-    let undecodable = FeedError::Undecodable { position: "7".into(), why: "secret".into() };
+    let undecodable = |is_recent| FeedError::Undecodable {
+        position: "7".into(),
+        why: "secret".into(),
+        is_recent,
+    };
     let failed = "event: failed\ndata: {\"feed\":\"message\"}".to_owned();
     for (why, wanted, wait, status) in [
         (FeedError::Interrupted("secret".into()), String::new(), 500..3000, 503),
         (FeedError::InvalidPosition, reset("invalid"), 500..3000, 422),
         (FeedError::Expired, reset("expired"), 500..3000, 410),
         (FeedError::Restored, reset("restored"), 500..3000, 410),
-        (undecodable, "event: skipped\ndata: null\nid: 7".to_owned(), 500..3000, 500),
+        (undecodable(true), "event: unavailable\ndata: null".to_owned(), 500..3000, 500),
+        (undecodable(false), "event: skipped\ndata: null\nid: 7".to_owned(), 500..3000, 500),
         (FeedError::Failed("secret".into()), failed, 15_000..30_000, 500),
     ] {
         let (text, retry) = read(sse(iter([Number::Err(why.clone()), Ok(1)]))).await;
