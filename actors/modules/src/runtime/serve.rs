@@ -62,10 +62,6 @@ impl Shared {
         if let Some(readers) = config.readers {
             server = server.readers(readers.get());
         }
-        // Programs on a plain runtime rely on the status 503.
-        if self.resources.extension.is_some() {
-            server = server.retry_event_sources();
-        }
         let modules = server.start().await?;
         let admin = match guard {
             Some((admin, guard)) => {

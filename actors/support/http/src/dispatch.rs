@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::Request;
-use axum::http::header::{ACCEPT, ALLOW, CONNECTION, CONTENT_TYPE, RETRY_AFTER};
+use axum::http::header::{ALLOW, CONNECTION, CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
@@ -19,10 +19,11 @@ use tower::Service;
 
 use crate::deadline::RequestTimer;
 use crate::event::Retry;
+use crate::last_event_id::resumes_feed;
 use crate::metrics::Metrics;
 use crate::phase::Phases;
 use crate::problem::Problem;
-use crate::readers::{EVENT_STREAM, Readers, make_unavailable};
+use crate::readers::{Readers, make_unavailable};
 use crate::readiness::Readiness;
 use crate::routes::{Found, Generation, RESERVED, Routes};
 use crate::tracker::{RequestTracker, TrackedBody};
@@ -46,8 +47,6 @@ pub(crate) struct Dispatch {
     pub(crate) metrics: Option<Metrics>,
     pub(crate) deadline: Duration,
     pub(crate) readers: Readers,
-    /// True if an `EventSource` gets the event `unavailable` in place of status 503.
-    pub(crate) retries_event_sources: bool,
     /// True after the shutdown was announced. `/readyz` then responds that the server is not ready.
     pub(crate) is_shutting_down: AtomicBool,
 }
@@ -81,10 +80,8 @@ impl Dispatch {
 
         let is_head = request.method() == Method::HEAD;
         let is_get = request.method() == Method::GET;
-        let is_retried = self.retries_event_sources
-            && is_get
-            && own.is_none()
-            && request.headers().get(ACCEPT).is_some_and(|it| it == EVENT_STREAM);
+        // An `EventSource` gives up at status 503. The clients of other streams rely on that status.
+        let is_retried = is_get && own.is_none() && resumes_feed(request.headers());
         let answer = async {
             let response = match (found, own) {
                 (Some(Found::Mounted(generation)), _) => routed(&generation, request).await,

@@ -3,6 +3,8 @@
 use std::convert::Infallible;
 
 use axum::extract::{FromRequestParts, Query};
+use axum::http::HeaderMap;
+use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
 use umbel_actors::live::{Position, Start};
 
@@ -48,6 +50,17 @@ impl LastEventId {
         };
         (!text.is_empty() && text != NO_POSITION).then(|| text.into())
     }
+}
+
+/// Returns whether these are the headers of an `EventSource` whose last id has the form of a position
+/// in a durable actor's events.
+pub(crate) fn resumes_feed(headers: &HeaderMap) -> bool {
+    let text = |name: &str| headers.get(name)?.to_str().ok();
+    let is_number = |part| u64::from_str_radix(part, 16).is_ok();
+    text(ACCEPT.as_str()) == Some("text/event-stream")
+        && text("last-event-id")
+            .and_then(|id| id.strip_prefix("1."))
+            .is_some_and(|rest| rest.split('.').map(is_number).eq([true; 3]))
 }
 
 impl<S: Sync> FromRequestParts<S> for LastEventId {

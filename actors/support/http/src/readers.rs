@@ -22,7 +22,7 @@ use crate::problem::Problem;
 pub(crate) const READERS_MAX: usize = 16_384;
 
 /// The media type of server-sent events.
-pub(crate) const EVENT_STREAM: HeaderValue = HeaderValue::from_static("text/event-stream");
+const EVENT_STREAM: HeaderValue = HeaderValue::from_static("text/event-stream");
 
 const GAUGE: &str = "umbel_http_readers";
 

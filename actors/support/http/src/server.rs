@@ -58,7 +58,6 @@ pub struct HttpServerBuilder {
     metrics: Option<Metrics>,
     options: HttpOptions,
     readers: usize,
-    retries_event_sources: bool,
 }
 
 /// Error returned when a server cannot be started. It listens at no address.
@@ -125,13 +124,6 @@ impl HttpServerBuilder {
         self
     }
 
-    /// Answers an `EventSource` with the event `unavailable` in place of status 503, at which it would give up.
-    #[doc(hidden)]
-    pub fn retry_event_sources(mut self) -> Self {
-        self.retries_event_sources = true;
-        self
-    }
-
     /// Starts the server. Clients can connect as soon as this returns.
     ///
     /// # Errors
@@ -167,7 +159,6 @@ impl HttpServerBuilder {
                 metrics: self.metrics,
                 deadline: options.deadline,
                 readers: Readers::new(self.readers, options.clone()),
-                retries_event_sources: self.retries_event_sources,
                 is_shutting_down: AtomicBool::new(false),
             };
             let context = Arc::new(ServerContext {
@@ -210,7 +201,6 @@ impl HttpServer {
             metrics: None,
             options,
             readers: READERS_MAX,
-            retries_event_sources: false,
         }
     }
 

@@ -281,18 +281,53 @@ async fn a_reload_and_a_shutdown_do_not_wait_for_readers_that_never_read() {
 }
 
 #[tokio::test]
-async fn an_event_source_is_asked_to_retry_while_its_module_is_unloaded() {
+async fn only_an_event_source_with_a_position_gets_an_event_in_place_of_503() {
     let folder = tempfile::tempdir().unwrap();
-    let app = App::builder("paper").module(News::default).isolated(folder.path());
+    let app = App::builder("paper").module(News::default).durable::<Room>().isolated(folder.path());
     let app = app.start().await.unwrap();
     let address = app.http_addresses()[0];
     app.runtime().unload("news", Dependents::Refuse).await.unwrap();
-    let response = listen(address, "quiet").await;
+    let position = soon(app.get::<Room>("lobby").events(Start::Oldest).started()).await.unwrap();
+    let resume = async |id: &str| {
+        let request = reqwest::Client::new().get(format!("http://{address}/news/sse/quiet"));
+        let request = request.header("accept", "text/event-stream").header("last-event-id", id);
+        soon(request.send()).await.unwrap()
+    };
+    let response = resume(position.as_str()).await;
     assert_eq!(response.status(), 200);
     assert!(soon(response.text()).await.unwrap().starts_with("event: unavailable\n"));
-    let other = soon(reqwest::get(format!("http://{address}/news/sse/quiet"))).await.unwrap();
-    assert_eq!(other.status(), 503);
+    for other in ["", "7", "1.5"] {
+        assert_eq!(resume(other).await.status(), 503);
+    }
     soon(app.shutdown(HOUR)).await;
+}
+
+struct Weather;
+
+impl Module for Weather {
+    fn name(&self) -> &str {
+        "weather"
+    }
+
+    fn routes(&self, _: &ModuleContext) -> Router {
+        News::default().router()
+    }
+}
+
+#[tokio::test]
+async fn a_reload_keeps_the_readers_of_other_modules() {
+    let news = News::default();
+    let module = news.clone();
+    let builder = Runtime::builder("paper").module(move || module.clone()).module(|| Weather);
+    let runtime = builder.http(HttpConfig::new("127.0.0.1:0")).start().await.unwrap();
+    let address = runtime.http_addresses()[0];
+    let _readers = (listen(address, "quiet").await, listen_by_http2(address, "quiet").await);
+    let weather = soon(reqwest::get(format!("http://{address}/weather/sse/quiet"))).await.unwrap();
+    assert_eq!(weather.status(), 200);
+    soon(runtime.reload("weather")).await.unwrap();
+    soon(weather.text()).await.unwrap();
+    assert_eq!(news.open(), 2);
+    soon(runtime.shutdown(HOUR)).await;
 }
 
 #[derive(Default, Serialize, Deserialize)]
