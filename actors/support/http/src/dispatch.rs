@@ -21,6 +21,7 @@ use crate::deadline::RequestTimer;
 use crate::event::Retry;
 use crate::last_event_id::resumes_feed;
 use crate::metrics::Metrics;
+use crate::origin::foreign_origin;
 use crate::phase::Phases;
 use crate::problem::Problem;
 use crate::readers::{Readers, make_unavailable};
@@ -82,6 +83,7 @@ impl Dispatch {
         let is_get = request.method() == Method::GET;
         // An `EventSource` gives up at status 503. The clients of other streams rely on that status.
         let is_retried = is_get && own.is_none() && resumes_feed(request.headers());
+        let origin = foreign_origin(request.headers());
         let answer = async {
             let response = match (found, own) {
                 (Some(Found::Mounted(generation)), _) => routed(&generation, request).await,
@@ -95,7 +97,7 @@ impl Dispatch {
         };
         let mut response = Self::within_deadline(&timer, answer, &phases).await;
         if is_get {
-            self.readers.admit(&mut response);
+            self.readers.admit(&mut response, origin.as_ref());
         }
         tracker.status = Some(response.status());
         if is_retried && response.status() == StatusCode::SERVICE_UNAVAILABLE {

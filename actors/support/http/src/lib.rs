@@ -98,6 +98,7 @@ mod last_event_id;
 mod listen;
 mod metrics;
 mod options;
+mod origin;
 mod phase;
 mod problem;
 mod readers;

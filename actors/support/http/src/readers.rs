@@ -44,6 +44,8 @@ pub struct Reader {
     verdict: Arc<OnceLock<Option<HttpOptions>>>,
     end: Option<Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>>,
     permit: Option<Arc<ReaderPermit>>,
+    /// The foreign origins whose pages may open this WebSocket.
+    origins: Vec<String>,
 }
 
 /// A reader that the server has admitted.
@@ -72,9 +74,19 @@ impl Readers {
     }
 
     /// Gives a permit to a response that has feeds, or replaces the response by a refusal.
-    pub(crate) fn admit(&self, response: &mut Response) {
+    pub(crate) fn admit(&self, response: &mut Response, foreign_origin: Option<&HeaderValue>) {
         let status = response.status();
         let Some(reader) = Reader::of(response) else { return };
+        if let Some(origin) = foreign_origin
+            && status == StatusCode::SWITCHING_PROTOCOLS
+            && !reader.origins.iter().any(|it| it == "*" || origin == it)
+        {
+            let _ = reader.verdict.set(None);
+            let problem = Problem::new(StatusCode::FORBIDDEN)
+                .detail("`Origin` differs from `Host`, and `allow_origin` does not name it");
+            *response = ([(CONNECTION, "close")], problem).into_response();
+            return;
+        }
         reader.permit = self.permit();
         let _ = reader.verdict.set(reader.permit.is_some().then(|| self.options.clone()));
         if reader.permit.is_some() {
@@ -111,6 +123,10 @@ impl Readers {
 }
 
 impl Reader {
+    pub(crate) fn allowing(origins: Vec<String>) -> Self {
+        Self { origins, ..Self::default() }
+    }
+
     /// Returns the extension of a response to a GET, if the server treats its client as a reader.
     pub fn of(response: &mut Response) -> Option<&mut Self> {
         let is_open = matches!(response.status(), StatusCode::OK | StatusCode::SWITCHING_PROTOCOLS);

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 use umbel::App;
@@ -74,11 +75,10 @@ async fn socket(
     kind: Path<String>,
     upgrade: WebSocketUpgrade,
 ) -> impl IntoResponse {
-    websocket(upgrade, news.feed(&kind)).message_bytes_max(100).on_message(async |status: u16| {
-        match status {
-            200 => Ok(()),
-            _ => Err(Problem::new(StatusCode::from_u16(status).expect("this is a status"))),
-        }
+    let socket = websocket(upgrade, news.feed(&kind)).allow_origin("https://friend.test");
+    socket.message_bytes_max(100).on_message(async |status: u16| match status {
+        200 => Ok(()),
+        _ => Err(Problem::new(StatusCode::from_u16(status).expect("this is a status"))),
     })
 }
 
@@ -196,6 +196,33 @@ async fn a_reader_that_never_reads_gets_few_items_and_is_closed() {
     );
     until(|| (server.readers(), news.open()) == (0, 0)).await;
     assert!(news.0.load(Ordering::SeqCst) < 2000, "{:?}", news.0);
+}
+
+#[tokio::test]
+async fn a_page_of_another_origin_cannot_open_a_websocket() {
+    let (_server, address, news) = serve(HOUR).await;
+    for (origin, wanted) in [
+        ("http://own.test:8080", 101),
+        ("https://proxy.test", 101),
+        ("https://friend.test", 101),
+        ("http://own.test:8081", 403),
+        ("https://other.test", 403),
+        ("null", 403),
+    ] {
+        let mut request = "ws://own.test:8080/news/ws/quiet".into_client_request().unwrap();
+        request.headers_mut().insert("origin", origin.parse().unwrap());
+        request.headers_mut().insert("x-forwarded-host", "proxy.test:443".parse().unwrap());
+        let stream = TcpStream::connect(address).await.unwrap();
+        let items = news.0.load(Ordering::SeqCst);
+        let status = match soon(client_async(request, stream)).await {
+            Ok((_, response)) => response.status(),
+            Err(Error::Http(response)) => response.status(),
+            Err(why) => panic!("{origin}: {why}"),
+        };
+        assert_eq!(status, wanted, "{origin}");
+        until(|| news.open() == 0).await;
+        assert!(wanted == 101 || news.0.load(Ordering::SeqCst) == items);
+    }
 }
 
 #[tokio::test]

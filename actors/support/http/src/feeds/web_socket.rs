@@ -39,6 +39,7 @@ pub struct WebSocketResponse {
     feeds: Feeds,
     handler: Option<Handler>,
     message_bytes_max: usize,
+    origins: Vec<String>,
 }
 
 /// Returns a response that sends a feed over a WebSocket.
@@ -50,7 +51,8 @@ pub struct WebSocketResponse {
 /// The client gets a ping every 15 s. It is closed if it does not answer or read within
 /// [`HttpOptions::stall`].
 ///
-/// Browsers let any site open a WebSocket. If a cookie grants the access, check the header `Origin`.
+/// Browsers let any site open a WebSocket with the user's cookies. So Umbel's server answers 403 if
+/// `Origin` matches neither `Host` nor `X-Forwarded-Host`: see [`WebSocketResponse::allow_origin`].
 pub fn websocket<T: Item>(
     upgrade: WebSocketUpgrade,
     feed: impl Stream<Item = Result<T, FeedError>> + Send + 'static,
@@ -60,6 +62,7 @@ pub fn websocket<T: Item>(
         feeds: Feeds::new(feed),
         handler: None,
         message_bytes_max: 64 << 10,
+        origins: Vec::new(),
     }
 }
 
@@ -89,6 +92,13 @@ impl WebSocketResponse {
         self
     }
 
+    /// Adds an origin whose pages may open the socket, such as `https://app.example.com`. `*` allows
+    /// all, which is safe only if neither a cookie nor the client's network grants the access.
+    pub fn allow_origin(mut self, origin: impl Into<String>) -> Self {
+        self.origins.push(origin.into());
+        self
+    }
+
     /// Sets the maximum size of a client's message. A larger one closes the socket with the code
     /// 1008. Default: 64 KiB.
     pub fn message_bytes_max(mut self, bytes: usize) -> Self {
@@ -105,11 +115,11 @@ impl fmt::Debug for WebSocketResponse {
 
 impl IntoResponse for WebSocketResponse {
     fn into_response(self) -> Response {
-        let Self { upgrade, feeds, handler, message_bytes_max } = self;
+        let Self { upgrade, feeds, handler, message_bytes_max, origins } = self;
         if let Some(problem) = feeds.mistake() {
             return problem.into_response();
         }
-        let reader = Reader::default();
+        let reader = Reader::allowing(origins);
         let extension = reader.clone();
         let mut response = upgrade
             .read_buffer_size(READ_BUFFER_BYTES)
