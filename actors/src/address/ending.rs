@@ -55,6 +55,11 @@ impl<M: Message> Address<M> {
         until_moved(self.destination())
     }
 
+    /// Returns whether a hook of the actor is running on this thread.
+    pub(crate) fn runs_this_hook(&self) -> bool {
+        self.destination().is_own()
+    }
+
     /// Returns the system from which the address sends, if that still exists.
     pub(crate) fn system(&self) -> Option<System> {
         match &self.target {

@@ -84,6 +84,11 @@ pub trait Route<M>: fmt::Display + Send + Sync + 'static {
         Box::pin(pending())
     }
 
+    /// Returns whether the entity is running on this thread.
+    fn is_own(&self) -> bool {
+        false
+    }
+
     /// Returns the route for downcasting, if it has more than this trait.
     fn as_any(&self) -> Option<&dyn Any> {
         None

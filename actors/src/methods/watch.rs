@@ -22,8 +22,12 @@ use super::responder::{Caller, Evaluation};
 use super::routed_ask::RoutedAsk;
 use super::watchers::Signal;
 use super::{AnswerOf, Call, Error, Interface, Invocation, Method, Responder, Target};
+use crate::address::Address;
 use crate::live::{Feed, FeedError};
 use crate::system::System;
+
+const WATCHES_ITSELF: &str =
+    "an actor cannot answer while it waits for a watch of itself: read the feed in a task";
 
 /// The arguments of a method that has [`Call::watch`].
 #[diagnostic::on_unimplemented(
@@ -55,7 +59,8 @@ impl<A: Interface, M: Method<A>> Call<'_, A, M> {
     /// [`Call::within`] limits each run, and one that is too late is repeated.
     ///
     /// The feed ends with [`FeedError::Interrupted`] if the actor has ended for good, or this system stops. It ends
-    /// with [`FeedError::Failed`] for a service or a pool, and if the method panics. That panic does not fail the actor.
+    /// with [`FeedError::Failed`] for a service or a pool, if the actor begins to read it in its own turn, and if
+    /// the method panics. That panic does not fail the actor.
     pub fn watch(self) -> Feed<AnswerOf<A, M>>
     where
         M: Watchable + Clone,
@@ -96,6 +101,9 @@ where
 
     fn locate(&self) -> Result<(System, Host), FeedError> {
         let target = &self.target;
+        if target.0.address().map_or_else(|route| route.is_own(), Address::runs_this_hook) {
+            return Err(FeedError::Failed(WATCHES_ITSELF.into()));
+        }
         match target.0.address() {
             Ok(address) => match address.system() {
                 Some(system) => Ok((system, Host::Actor(address.key()))),

@@ -158,6 +158,7 @@ impl Driver<'_> {
         if self.next > Instant::now() {
             sleep_until(self.next).await;
         }
+        self.latest.begin();
         if self.system.is_stopping() { Err(stopped()) } else { Ok(Instant::now()) }
     }
 

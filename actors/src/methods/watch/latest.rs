@@ -26,9 +26,11 @@ pub(super) struct Latest {
 #[derive(Default)]
 struct State {
     answer: Option<Arc<dyn AnyAnswer>>,
-    /// The number of evaluations that have succeeded.
+    /// The number of evaluations that have begun.
+    begun: u64,
+    /// The number of the last one that has succeeded.
     round: u64,
-    /// The signal of the last one. Readers see it fire before the task does.
+    /// The signal of that one. Readers see it fire before the task does.
     signal: Option<Arc<dyn Repeatable>>,
     is_stale: bool,
     /// Set while a reader waits.
@@ -51,7 +53,8 @@ pub(super) trait AnyAnswer: Any + Send + Sync {
 impl Latest {
     /// Waits for an answer that differs from the reader's last one, and was not outdated before this call.
     pub(super) async fn next(&self, cursor: &mut Cursor) -> Result<Arc<dyn AnyAnswer>, FeedError> {
-        let since = self.state.lock().round;
+        // An evaluation that has begun may have run before a call that the reader has made.
+        let since = self.state.lock().begun;
         loop {
             let published = self.published.notified();
             match self.take_or_want(cursor, since)? {
@@ -98,13 +101,18 @@ impl Latest {
         }
     }
 
+    /// Counts an evaluation that is about to be sent.
+    pub(super) fn begin(&self) {
+        self.state.lock().begun += 1;
+    }
+
     /// Sets the answer of an evaluation.
     pub(super) fn publish(&self, answer: Arc<dyn AnyAnswer>, signal: Option<Arc<dyn Repeatable>>) {
         // The user's `PartialEq` and `Drop` run outside the lock.
         let last = self.state.lock().answer.clone();
         let is_new = last.as_ref().is_none_or(|last| !last.equals(&*answer));
         let mut state = self.state.lock();
-        state.round += 1;
+        state.round = state.begun;
         state.signal = signal;
         state.is_stale = false;
         if is_new {

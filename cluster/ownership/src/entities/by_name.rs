@@ -161,6 +161,10 @@ impl<M: RemoteMessage> Route<M> for ByName {
         self.resolve()?.try_send(message)
     }
 
+    fn is_own(&self) -> bool {
+        self.resolve::<M>().is_ok_and(|route| route.is_own())
+    }
+
     fn until_moved(&self) -> BoxFuture<'static, ()> {
         let shared = self.shared.clone();
         let name = self.name.clone();

@@ -281,8 +281,9 @@ impl Departure {
                 Ok(()) => self.host.router.shared.state.lock().has_moved_asks = true,
                 Err(why) => {
                     let exit = Exit::Failed(format!("its queue could not move: {why}"));
-                    self.host.totals().lost_messages += 1;
-                    self.host.refuse(key, [why.into_message()], DeadLetterReason::Unread(exit));
+                    let message = why.into_message();
+                    self.host.totals().lost_messages += u64::from(!message.is_evaluation());
+                    self.host.refuse(key, [message], DeadLetterReason::Unread(exit));
                 }
             }
         }

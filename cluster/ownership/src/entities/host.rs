@@ -191,8 +191,9 @@ impl Host {
     /// Drops the message for an entity that may not start, because there are too many.
     #[cold]
     pub(super) fn refuse_start(&self, key: &dyn AnyKey, message: BoxedMessage) {
+        let count = usize::from(!message.is_evaluation());
         self.scope.refuse(message, &Unanswered::NoSuchActor);
-        self.report(key, 1, DeadLetterReason::NotStored);
+        self.report(key, count, DeadLetterReason::NotStored);
     }
 
     /// Publishes the dead letter for messages of an entity.

@@ -74,6 +74,10 @@ impl<K: Key, M: RemoteMessage> Route<M> for Reference<K, M> {
         Ok(self.sender.try_tell(self.key.clone(), message)?)
     }
 
+    fn is_own(&self) -> bool {
+        self.sender.router.gates.identity(<dyn AnyKey>::hash_or_zero(&self.key)).is_running()
+    }
+
     fn until_moved(&self) -> BoxFuture<'static, ()> {
         let (_, address) = self.sender.shard(<dyn AnyKey>::hash_or_zero(&self.key));
         address.until_moved()
