@@ -23,6 +23,7 @@ mod disk;
 #[cfg(feature = "command")]
 mod every_state;
 mod exploring;
+mod feeds;
 mod following;
 #[cfg(feature = "command")]
 mod format;
