@@ -10,7 +10,6 @@ use futures_util::StreamExt;
 use tokio::time::{Instant, sleep, sleep_until};
 use umbel_actors::live::FeedError;
 
-use super::mark::NUMBER_MAX;
 use super::source::counted;
 use super::tail::stopped;
 use super::{Feeds, Subject, kind_topic};
@@ -22,6 +21,9 @@ const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Maximum number of a shard's events in which a poll looks for the keys that have changed.
 const SCAN_MAX: usize = 64;
+
+/// The cursor of a shard that is not scanned. A store may convert it to a signed number, and add the limit.
+const SKIPPED: u64 = 1 << 62;
 
 const OTHER_STORE: &str = "the nodes that run this kind have another database";
 
@@ -130,7 +132,7 @@ impl Monitor {
         let mut rows = EventRows { heads: [0; SHARDS], events: Vec::new() };
         if scanned != 0 {
             let after = std::array::from_fn(|shard| {
-                self.heads[shard].filter(|_| scanned & (1 << shard) != 0).unwrap_or(NUMBER_MAX)
+                self.heads[shard].filter(|_| scanned & (1 << shard) != 0).unwrap_or(SKIPPED)
             });
             rows = counted(kind, store.events(kind, &after, SCAN_MAX)).await?;
         }

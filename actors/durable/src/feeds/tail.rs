@@ -65,6 +65,14 @@ struct Round {
 #[derive(Clone)]
 pub(super) struct Anchor(watch::Receiver<Option<Mark>>);
 
+struct TaskGuard(Arc<Tail>);
+
+impl Drop for TaskGuard {
+    fn drop(&mut self) {
+        self.0.fail(stopped());
+    }
+}
+
 impl Anchor {
     /// Returns `None` if the tail has failed.
     pub(super) async fn mark(mut self) -> Option<Mark> {
@@ -88,7 +96,13 @@ impl Tail {
         }
     }
 
-    pub(super) async fn run(self: Arc<Self>) {
+    /// Returns the task. Its drop ends the readers, which may be on another runtime.
+    pub(super) fn run(self: Arc<Self>) -> impl Future<Output = ()> {
+        let guard = TaskGuard(self);
+        async move { guard.0.serve().await }
+    }
+
+    async fn serve(&self) {
         let why = tokio::select! {
             biased;
             () = self.source.system.stopped() => stopped(),

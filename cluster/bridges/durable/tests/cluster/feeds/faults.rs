@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::runtime::Handle;
+use tokio::runtime::{Builder, Handle};
 use tokio::time::{sleep, timeout};
 use umbel::durable::Options;
 use umbel::durable::store::{Commit, EventRow, Fence, shard_of};
@@ -252,5 +252,14 @@ async fn expiry_is_reported_after_a_loss_and_not_to_the_readers_of_a_quiet_room(
             site.holder.get(&keys[0]).say(2..300).await.unwrap();
         };
         tokio::join!(readers, writer);
+    }
+}
+
+#[test]
+fn readers_on_another_runtime_end_with_the_runtime_of_their_node() {
+    let runtime = || Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    let (site, _, open) = runtime().block_on(start(Alone));
+    for feed in [open, site.reader.get("new").events(Oldest)] {
+        assert!(matches!(runtime().block_on(error(feed)), FeedError::Interrupted(_)));
     }
 }

@@ -229,6 +229,7 @@ impl Store for Faulty {
         after: &'a [u64; SHARDS],
         limit: usize,
     ) -> Stored<'a, EventRows> {
+        assert!(after.iter().all(|it| i64::try_from(it + limit as u64).is_ok()));
         self.0.events(kind, after, limit)
     }
 
