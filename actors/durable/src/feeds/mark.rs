@@ -113,3 +113,48 @@ pub(super) fn id_of(row: &EventRow) -> EventId {
 fn hash(parts: impl IntoIterator<Item = u64>) -> u64 {
     parts.into_iter().fold(0, |sum, part| mixed(sum.wrapping_add(0x9e37_79b9_7f4a_7c15) ^ part))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn positions_of_format_1_keep_their_meaning_and_fit_only_their_actor() {
+        let row = EventRow {
+            shard: 0,
+            number: 2,
+            key: "room".into(),
+            at: 1000,
+            json: r#"[1,""]"#.into(),
+        };
+        for (text, mark) in [
+            ("1.2.8d352de089c1.33e294ea", Mark::after(id_of(&row))),
+            ("1.1f.0.7fbd4a0", Mark::empty(31)),
+        ] {
+            assert_eq!(mark.position("Room", "room").as_str(), text);
+            assert_eq!(Mark::parse(&text.into(), "Room", "room"), Some(mark));
+            assert_eq!(Mark::parse(&text.into(), "Room", "hall"), None);
+            assert_eq!(Mark::parse(&text.into(), "Hall", "room"), None);
+            for end in 0..text.len() {
+                assert_eq!(Mark::parse(&text[..end].into(), "Room", "room"), None);
+            }
+        }
+    }
+
+    #[test]
+    fn a_mark_without_its_event_is_accepted_only_if_no_later_one_can_be_lost() {
+        let mark = Mark { through: 7, ..Mark::after(EventId { number: 5, checksum: 1 }) };
+        for (head, floor, is_purged, purged_later, error) in [
+            (4, 4, false, 0, Some(FeedError::Restored)),
+            (9, 4, false, 0, Some(FeedError::Restored)),
+            (9, 4, true, 0, Some(FeedError::Expired)),
+            (9, 5, false, 0, None),
+            (9, 7, false, 0, None),
+            (9, 8, false, 0, Some(FeedError::Expired)),
+            (9, 8, false, 1, None),
+        ] {
+            let absence = Absence { head, floor, is_purged, purged_later };
+            assert_eq!(mark.check(&absence).err(), error, "{head}, {floor}");
+        }
+    }
+}

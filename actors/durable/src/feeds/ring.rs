@@ -144,3 +144,6 @@ impl Ring {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -41,6 +41,7 @@ trait Volatile {
 
 #[derive(Default, Serialize, Deserialize)]
 struct Shelf;
+#[rustfmt::skip]
 #[umbel::actor(durable)]
 impl Volatile for Shelf { //~ and above the trait
     fn get(&self) {}
@@ -48,6 +49,7 @@ impl Volatile for Shelf { //~ and above the trait
 
 #[derive(Default)]
 struct Unstored;
+#[rustfmt::skip]
 #[umbel::actor(durable)]
 impl Unstored { //~ Serialize
     pub fn get(&self) {}
@@ -58,6 +60,40 @@ struct Table;
 #[umbel::actor(durable, service)]
 impl Table {
     pub fn get(&self, key: String) {} //~ `key` is the key of the actor
+}
+
+struct Bell;
+#[umbel::actor(event = u8)] //~ add the option `durable`
+impl Bell {
+    pub fn get(&self) {}
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Diary;
+#[umbel::actor(durable, event = u8)]
+impl Diary {
+    pub fn events(&self) {} //~ rename this one
+}
+
+#[umbel::actor(durable)]
+trait Meter {
+    fn get(&self);
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Dial;
+#[umbel::actor(durable, event = u8)] //~ above the trait
+impl Meter for Dial {
+    fn get(&self) {}
+}
+
+#[derive(Serialize)]
+struct Written;
+#[derive(Default, Serialize, Deserialize)]
+struct Printer;
+#[umbel::actor(durable, event = Written)] //~ Deserialize
+impl Printer {
+    pub fn get(&self) {}
 }
 
 async fn calls(plain: PlainRef, order: OrderRef) {

@@ -8,6 +8,7 @@ use umbel::durable::store::{
     SHARDS, Snapshot, State, Stored, Sweep, Waiting, shard_of,
 };
 use umbel::durable::{SqlStore, Store, Which};
+use umbel_testkit::postgres::Server;
 use umbel_testkit::until;
 
 use crate::calls::{KIND, claim};
@@ -179,4 +180,34 @@ async fn a_key_has_the_events_that_an_earlier_release_has_stored(site: &Site) {
     let found = site.open().await.key_events(&all_of("Account", "ada")).await.unwrap();
     let events = Vec::from_iter(found.events.iter().map(|it| (it.shard, it.number, &*it.json)));
     assert_eq!(events, [(shard_of("ada"), 1, "50"), (shard_of("ada"), 2, "20")]);
+}
+
+#[tokio::test]
+async fn a_role_that_cannot_add_the_index_gets_the_events_of_a_key() {
+    let Some(server) = Server::start() else { return };
+    let url = server.url("postgres").to_string();
+    let owner = SqlStore::new(database(&url).await).await.unwrap();
+    let role = "CREATE ROLE app LOGIN; GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO app";
+    owner.database().pool().execute(role).await.unwrap();
+    let limited = SqlStore::new(database(&format!("{url}&user=app")).await).await.unwrap();
+    fill(&limited).await;
+    check_bounds(&limited).await;
+    assert!(limited.queues().is_some());
+}
+
+on!(sqlite, postgres, pgbouncer: an_event_keeps_its_exact_text_because_positions_have_its_checksum);
+async fn an_event_keeps_its_exact_text_because_positions_have_its_checksum(site: &Site) {
+    let (store, key) = (site.open().await, r"it's $1 \ ü");
+    let fence = Fence { events: 1, ..claim(&store, key, 0).await.unwrap() };
+    let json = r#"{"b": 1.0e3,"a":"\u00fc\/ü\n","a":340282366920938463463374607431768211455}"#;
+    let events = vec![EventRow {
+        shard: fence.shard,
+        number: 1,
+        key: key.into(),
+        at: 1_700_000_000_001,
+        json: json.into(),
+    }];
+    let commit = Commit { kind: KIND, stamp: 1, shards: vec![fence], events, ..Commit::default() };
+    store.commit(&commit).await.unwrap();
+    assert_eq!(store.key_events(&all_of(KIND, key)).await.unwrap().events, commit.events);
 }

@@ -67,6 +67,8 @@ async fn each_start_gives_history_and_then_new_events(rooms: &Actors<Room>) {
         (Latest(0), 400),
     ];
     let mut feeds = starts.map(|(start, first)| (room.events(start), first));
+    // A call waits for these starts only for a limited time.
+    timeout(LONG, join_all(feeds.iter().map(|it| it.0.started()))).await.unwrap();
     room.say(400..402).await.unwrap();
     for (feed, first) in &mut feeds {
         expect(feed, *first..402).await;
@@ -107,6 +109,7 @@ async fn readers_that_join_during_writes_get_each_event_once(rooms: &Actors<Room
 async fn large_events_arrive(rooms: &Actors<Room>) {
     let room = rooms.get("large");
     let mut feed = room.events(Latest(0));
+    timeout(LONG, feed.started()).await.unwrap();
     for number in 0..5 {
         room.say_much(number, 100_000).await.unwrap();
         expect(&mut feed, number..number + 1).await;
