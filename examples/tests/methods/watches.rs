@@ -1,12 +1,14 @@
 //! Watches: their cost, their ends, and their way through moves and lost links.
 
+mod encoding;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::runtime::Handle;
+use tokio::runtime::{Builder, Handle};
 use tokio::time::{sleep, timeout};
 use umbel::actors::Pool;
 use umbel::cluster::{Identity, MemoryNetwork};
@@ -33,15 +35,24 @@ impl Gauge {
         self.level + more
     }
 
+    pub async fn read(&mut self, gauge: GaugeRef) -> Option<FeedError> {
+        gauge.plus(0).watch().recv().await.err()
+    }
+
+    pub fn pass_on(&self, gauge: GaugeRef) -> Feed<u32> {
+        gauge.plus(0).watch()
+    }
+
     pub fn runs(&self) -> u32 {
         self.runs.load(Ordering::Relaxed)
     }
 }
 
 /// A version whose node refuses the signal with the same words as a node of an earlier release.
+#[derive(Default)]
 struct Other(u32);
 
-#[umbel::actor(remote, name = "Gauge")]
+#[umbel::actor(entity(key = u32), name = "Gauge")]
 impl Other {
     pub fn set(&mut self, level: u32) {
         self.0 = level;
@@ -49,6 +60,25 @@ impl Other {
 
     pub fn plus(&self, more: u32) -> Result<u32, String> {
         self.0.checked_add(more).ok_or_else(|| "too much".into())
+    }
+}
+
+/// An actor that counts to 3 by a watch of itself.
+struct Climber(u32);
+
+#[umbel::actor]
+impl Climber {
+    pub fn climb(&self, context: &umbel::Context<Self>) {
+        let me = context.me();
+        context.attach(me.height().watch(), move |_| me.step().message());
+    }
+
+    pub fn step(&mut self) {
+        self.0 = 3.min(self.0 + 1);
+    }
+
+    pub fn height(&self) -> u32 {
+        self.0
     }
 }
 
@@ -296,4 +326,63 @@ async fn readers_on_other_threads_reach_the_last_value_and_never_go_back() {
         }
         assert!(join_all(readers).await.iter().all(Result::is_ok));
     }
+}
+
+#[test]
+fn a_new_reader_gets_no_answer_that_was_on_its_way_during_its_own_call() {
+    // The task of the watch pauses while the actor runs.
+    let [host, readers] = [(); 2]
+        .map(|()| Builder::new_current_thread().enable_time().start_paused(true).build().unwrap());
+    let started = host.block_on(async { System::new("test").start(Gauge::default()).await });
+    let gauge = GaugeRef::of(started.unwrap());
+    let watch = || gauge.plus(0).within(3600 * SECOND).watch();
+    let mut first = watch();
+    readers.block_on(assert_silent(&mut first));
+    host.block_on(async {
+        assert_eq!(gauge.runs().await, Ok(1));
+        gauge.set(1).await.unwrap();
+    });
+    let mut second = watch();
+    readers.block_on(assert_silent(&mut second));
+    host.block_on(async { assert_eq!(gauge.runs().await, Ok(2)) });
+    assert_eq!(readers.block_on(next(&mut second)), Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_turn_cannot_wait_for_a_watch_of_its_own_actor_but_can_return_it() {
+    let nodes = nodes().await;
+    let owners = owners(&nodes).await;
+    let entity = entities(&owners, EntityOptions::new()).await;
+    for gauge in [remote(&nodes).await, entity(1)] {
+        let end = gauge.read(gauge.clone()).await.unwrap();
+        assert!(matches!(&end, Some(FeedError::Failed(why)) if why.contains("itself")), "{end:?}");
+        assert_eq!(gauge.read(entity(2)).await, Ok(None));
+        assert_eq!(next(&mut gauge.pass_on(gauge.clone()).await.unwrap()).await, Ok(0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_actor_can_attach_a_watch_of_itself() {
+    let climber = ClimberRef::of(System::new("test").start(Climber(0)).await.unwrap());
+    climber.climb().await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(climber.height().await, Ok(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_follows_an_entity_from_a_node_that_refuses_its_signal_to_one_that_takes_it() {
+    let nodes = nodes().await;
+    let [new, old] = owners(&nodes).await;
+    old.entities_with("gauges", EntityOptions::<Other>::new().shards(1)).await.unwrap();
+    let entities = new.entities_with("gauges", EntityOptions::<Gauge>::new().shards(1));
+    let gauge = GaugeRef::entity(&entities.await.unwrap(), 1);
+    gauge.runs().await.unwrap_err();
+    let mut feed = gauge.plus(0).watch();
+    for level in 0..15 {
+        gauge.set(level).await.unwrap();
+        assert_eq!(next(&mut feed).await, Ok(level));
+    }
+    let (level, report) = tokio::join!(next(&mut feed), nodes[1].leave(30 * SECOND));
+    assert!(report.is_clean(), "{report:?}");
+    assert_eq!(level, Ok(0));
 }
