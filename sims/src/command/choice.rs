@@ -77,8 +77,9 @@ impl One {
 impl Chosen {
     /// Returns the command that replays a seed, with these faults if they are not the seed's own.
     pub(crate) fn replay(&self, seed: u64, plan: Option<&Plan>) -> String {
+        let features = if self.scenario.name == "live" { " --features live" } else { "" };
         let mut line = format!(
-            "cargo run -p umbel-sims --bin umbel-sim -- replay {seed} --scenario {}",
+            "cargo run -p umbel-sims{features} --bin umbel-sim -- replay {seed} --scenario {}",
             self.scenario.name
         );
         if let Some(mutant) = &self.mutant {
