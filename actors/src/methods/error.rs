@@ -106,6 +106,13 @@ impl<E> Error<E> {
 }
 
 impl DurableError {
+    /// Returns the error of a call that a purge has ended. Nodes compare its text, so that never changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn purged() -> Self {
+        Self::Failed("the actor is being purged".into())
+    }
+
     /// Returns whether the request has certainly not taken effect and will not. A handler that has failed
     /// may still have acted on other systems.
     #[must_use]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::Engine;
 use super::actor::Job;
-use crate::DurableError::{Failed, Unknown};
+use crate::DurableError::{self, Unknown};
 use crate::request::{Outcome, Scope};
 use crate::store::queues::{Erase, Erased, Part};
 use crate::store::{StoreError, Which, shard_of};
@@ -51,7 +51,7 @@ impl Engine {
             ended.push(job);
         }
         for job in ended {
-            self.settle(job, Outcome::Failed(Failed("the actor is being purged".into())));
+            self.settle(job, Outcome::Failed(DurableError::purged()));
         }
         let parts = if scope == Scope::Actor { ALL } else { MAIL };
         self.erasures.push_back(Erasure { job, scope, parts, after: (0, 0), mail: 0 });

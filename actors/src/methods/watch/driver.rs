@@ -188,6 +188,7 @@ impl Driver<'_> {
             Error::Ask(AskError::Restarting) => matches!(self.host, Host::Entity(..)),
             Error::Ask(_)
             | Error::Durable(DurableError::Unavailable(_) | DurableError::Unknown(_)) => false,
+            Error::Durable(why) if *why == DurableError::purged() => false,
             _ => return Err(FeedError::Failed(why.to_string())),
         };
         self.absent_since = may_have_ended.then(|| self.absent_since.unwrap_or_else(Instant::now));
