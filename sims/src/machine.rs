@@ -257,6 +257,7 @@ impl Machine {
             self.disk.process_kill();
         }
         self.shared.audits().close(self.number);
+        self.shared.store().data.feeds.close(self.number);
         Some(process)
     }
 

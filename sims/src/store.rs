@@ -166,7 +166,7 @@ impl Store for SimStore {
     }
 
     fn feed_probe(&self) -> Option<Arc<dyn FeedProbe>> {
-        Some(self.shared.store().data.feeds.of_store.clone())
+        Some(self.shared.store().data.feeds.of_store.probe(Some(self.place.machine)))
     }
 
     fn probe(&self) -> Option<Arc<dyn Probe>> {

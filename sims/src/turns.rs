@@ -134,7 +134,8 @@ impl Simulator for Observer {
     }
 
     fn database_probe(&self, file: Option<&Path>) -> Box<dyn Any> {
-        Box::new(self.0.store().data.feeds.of_file(file))
+        let machine = self.0.turns().machine;
+        Box::new(self.0.store().data.feeds.of_file(file).probe(machine))
     }
 
     fn enter(&self, turn: u64, waker: &Waker) -> bool {

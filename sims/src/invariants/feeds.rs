@@ -21,29 +21,31 @@ pub(crate) const FEEDS_CATCH_UP: &str = "feeds-catch-up";
 /// The feeds of a world.
 #[derive(Default)]
 pub(crate) struct Feeds {
-    pub(crate) of_store: Arc<Source>,
+    pub(crate) of_store: Source,
     /// Each SQLite database, in the order in which they were opened.
-    of_sqlite: Vec<Arc<Source>>,
-    files: BTreeMap<PathBuf, Arc<Source>>,
+    of_sqlite: Vec<Source>,
+    files: BTreeMap<PathBuf, Source>,
 }
 
 /// One database, and the readers of its events.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Source {
     database: Arc<Mutex<Database>>,
-    readers: Mutex<Vec<Weak<Mutex<Reader>>>>,
+    readers: Arc<Mutex<Vec<Weak<Mutex<Reader>>>>>,
+    /// The machine that has this clone.
+    machine: Option<usize>,
 }
 
 /// A reader that waits, and the number of a committed event that it lacks.
 pub(crate) struct Lag(Weak<Mutex<Reader>>, u64);
 
 impl Feeds {
-    /// Returns the observer of a SQLite file, or of a new database in memory.
-    pub(crate) fn of_file(&mut self, file: Option<&Path>) -> Arc<dyn FeedProbe> {
+    /// Returns a SQLite file, or a new database in memory.
+    pub(crate) fn of_file(&mut self, file: Option<&Path>) -> Source {
         if let Some(known) = file.and_then(|it| self.files.get(it)) {
             return known.clone();
         }
-        let source = Arc::<Source>::default();
+        let source = Source::default();
         self.of_sqlite.push(source.clone());
         self.files.extend(file.map(|it| (it.to_owned(), source.clone())));
         source
@@ -54,21 +56,35 @@ impl Feeds {
         self.sources().find_map(|it| it.database.lock().take_violation())
     }
 
+    /// Ends the waits of a machine's readers. A killed process may never drop them.
+    pub(crate) fn close(&self, machine: usize) {
+        for reader in self.readers().filter_map(|it| it.upgrade()) {
+            reader.lock().close(machine);
+        }
+    }
+
     pub(crate) fn lags(&self) -> Vec<Lag> {
-        let readers = self.sources().flat_map(|it| it.readers.lock().clone());
         let lag = |reader: Weak<Mutex<Reader>>| {
             let number = reader.upgrade()?.lock().awaited()?;
             Some(Lag(reader, number))
         };
-        readers.filter_map(lag).collect()
+        self.readers().filter_map(lag).collect()
     }
 
-    fn sources(&self) -> impl Iterator<Item = &Arc<Source>> {
+    fn readers(&self) -> impl Iterator<Item = Weak<Mutex<Reader>>> {
+        self.sources().flat_map(|it| it.readers.lock().clone())
+    }
+
+    fn sources(&self) -> impl Iterator<Item = &Source> {
         [&self.of_store].into_iter().chain(&self.of_sqlite)
     }
 }
 
 impl Source {
+    pub(crate) fn probe(&self, machine: Option<usize>) -> Arc<dyn FeedProbe> {
+        Arc::new(Self { machine, ..self.clone() })
+    }
+
     pub(crate) fn backup(&self) -> Timeline {
         self.database.lock().backup()
     }
@@ -96,7 +112,8 @@ impl FeedProbe for Source {
     }
 
     fn reader(&self, kind: &str, key: &str, origin: Origin) -> Box<dyn ReaderProbe> {
-        let reader = Reader::new(self.database.clone(), Actor::new(kind, key), origin);
+        let reader =
+            Reader::new(self.database.clone(), Actor::new(kind, key), origin, self.machine);
         let reader = Arc::new(Mutex::new(reader));
         let mut readers = self.readers.lock();
         if readers.len() == readers.capacity() {

@@ -99,5 +99,9 @@ fn the_feeds_of_applications_have_all_events_under_faults() {
         });
         Ok(app.node().clone())
     }
-    umbel_sims::check(|world| world.nodes(3, start).seeds(2));
+    // The reader of a killed process waits for ever, which is no violation.
+    let kill = Plan::new().at(4_000, umbel_sims::Fault::Kill { node: 1, down_ms: 500 });
+    let outcome = World::new(0).nodes(3, start).plan(kill).run_once();
+    assert!(outcome.ok, "{outcome}");
+    umbel_sims::check(|world| world.nodes(3, start).seeds(1));
 }

@@ -17,6 +17,7 @@ pub(super) struct Reader {
     database: Arc<Mutex<Database>>,
     actor: Actor,
     origin: Origin,
+    machine: Option<usize>,
     last: Option<EventRow>,
     /// True from a poll until an item or a wake-up. A program that stops reading is owed nothing.
     is_waiting: Arc<AtomicBool>,
@@ -31,8 +32,19 @@ struct Wakeup {
 }
 
 impl Reader {
-    pub(super) fn new(database: Arc<Mutex<Database>>, actor: Actor, origin: Origin) -> Self {
-        Self { database, actor, origin, last: None, is_waiting: Arc::default() }
+    pub(super) fn new(
+        database: Arc<Mutex<Database>>,
+        actor: Actor,
+        origin: Origin,
+        machine: Option<usize>,
+    ) -> Self {
+        Self { database, actor, origin, machine, last: None, is_waiting: Arc::default() }
+    }
+
+    pub(super) fn close(&self, machine: usize) {
+        if self.machine == Some(machine) {
+            self.is_waiting.store(false, Ordering::Relaxed);
+        }
     }
 
     /// Returns the number of the newest event, if the reader waits and must still get it.
