@@ -22,7 +22,5 @@ pub use self::position::{Position, Start};
 pub use self::presence::{Change, Member, MemberId, Presence};
 #[doc(hidden)]
 pub use self::progress::Progress;
-#[doc(hidden)]
-pub use self::recorded::Item;
-pub use self::recorded::Recorded;
+pub use self::recorded::{Item, Recorded};
 pub use self::sender::FeedSender;

@@ -30,6 +30,7 @@ pub enum FeedError {
     Restored,
     /// A stored event has another type than the reader expects.
     #[error("the event at {position} cannot be decoded ({why}); begin after it to skip it")]
+    #[non_exhaustive]
     Undecodable {
         /// The position of the event.
         position: Position,
@@ -42,6 +43,12 @@ pub enum FeedError {
 }
 
 impl FeedError {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn undecodable(position: Position, why: String, is_recent: bool) -> Self {
+        Self::Undecodable { position, why, is_recent }
+    }
+
     pub(super) fn interrupted(why: impl Display) -> Self {
         Self::Interrupted(why.to_string())
     }

@@ -115,13 +115,11 @@ impl Untyped {
             let Entry { row, position, .. } = entry?;
             match serde_json::from_str(&row.json) {
                 Ok(event) => Ok(Recorded::new(event, position, UNIX_EPOCH + duration(row.at))),
-                Err(why) => Err(FeedError::Undecodable {
+                Err(why) => Err(FeedError::undecodable(
                     position,
-                    why: reason(&why.to_string()),
-                    is_recent: clock
-                        .as_ref()
-                        .is_some_and(|it| it.now().abs_diff(duration(row.at)) < RECENT),
-                }),
+                    reason(&why.to_string()),
+                    clock.as_ref().is_some_and(|it| it.now().abs_diff(duration(row.at)) < RECENT),
+                )),
             }
         };
         Feed::of_results(self.entries.map(decode)).with_start(self.started)

@@ -17,6 +17,7 @@ pub enum Change<V> {
     /// All members. This is the first item, and it comes again when the reader has fallen behind.
     Members(Arc<BTreeMap<MemberId, V>>),
     /// A member has joined, or has a new value.
+    #[non_exhaustive]
     Joined {
         /// The member.
         id: MemberId,
@@ -24,6 +25,7 @@ pub enum Change<V> {
         value: V,
     },
     /// A member has left, or its node is not linked any more. A value that cannot be decoded causes this, too.
+    #[non_exhaustive]
     Left {
         /// The member. The reader may not know it.
         id: MemberId,

@@ -78,7 +78,7 @@ impl Event {
                 Ok(Self { name: MESSAGE, id: None, json, retry: None }.at(id))
             }
             (Err(why), Some(position)) => {
-                Err(FeedError::Undecodable { position, why: why.to_string(), is_recent: false })
+                Err(FeedError::undecodable(position, why.to_string(), false))
             }
             (Err(why), None) => Err(FeedError::Failed(format!("an item is no JSON: {why}"))),
         }

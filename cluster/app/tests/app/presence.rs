@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, timeout};
@@ -179,9 +180,9 @@ async fn versions_of_a_value_read_each_other_and_others_are_left_out(sites: &Sit
     assert_eq!(gather(&mut old, 2).await[&new.id()], Old { seat: 2 });
     assert_eq!(gather(&mut new, 2).await[&old.id()], New { tags: None, seat: 1 });
     other.set(json!({"seat": 3})).unwrap();
-    assert_eq!(next(&mut old).await, Change::Joined { id: other.id(), value: Old { seat: 3 } });
+    assert_eq!(next(&mut old).await, joined(other.id(), Old { seat: 3 }));
     other.set(json!({"seat": "three"})).unwrap();
-    assert_eq!(next(&mut old).await, Change::Left { id: other.id() });
+    assert_eq!(next(&mut old).await, left(other.id()));
 }
 
 async fn a_reader_that_falls_behind_gets_the_list_again(sites: &Sites) {
@@ -192,7 +193,7 @@ async fn a_reader_that_falls_behind_gets_the_list_again(sites: &Sites) {
     gather(&mut fast, 1).await;
     for value in 1..=200 {
         member.set(value).unwrap();
-        assert_eq!(next(&mut fast).await, Change::Joined { id: member.id(), value });
+        assert_eq!(next(&mut fast).await, joined(member.id(), value));
     }
     assert!(here.entries_of_node() < 80);
     assert_eq!(next(&mut slow).await, Change::Members(Arc::new([(member.id(), 200)].into())));
@@ -214,7 +215,7 @@ async fn ten_thousand_members_share_one_list(sites: &Sites) {
     }
     let id = members.pop().unwrap().id();
     for member in &mut members {
-        assert_eq!(next(member).await, Change::Left { id });
+        assert_eq!(next(member).await, left(id));
     }
 }
 
@@ -275,14 +276,14 @@ async fn a_member_returns_with_its_link_and_ends_with_its_node() {
     gather(&mut feed, 1).await;
     member.set(2).unwrap();
     assert!(network.sever("a") + network.sever("b") > 0);
-    assert_eq!(next(&mut feed).await, Change::Left { id });
-    assert_eq!(next(&mut feed).await, Change::Joined { id, value: 2 });
+    assert_eq!(next(&mut feed).await, left(id));
+    assert_eq!(next(&mut feed).await, joined(id, 2));
 
     b.system().shutdown(PATIENCE).await;
-    assert_eq!(next(&mut feed).await, Change::Left { id });
+    assert_eq!(next(&mut feed).await, left(id));
     let successor = start(&network, "b", Some("a")).await.presence("hall").join(3_u8);
     assert_ne!(successor.id(), id);
-    assert_eq!(next(&mut feed).await, Change::Joined { id: successor.id(), value: 3 });
+    assert_eq!(next(&mut feed).await, joined(successor.id(), 3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -303,8 +304,8 @@ async fn a_malformed_packet_ends_only_its_link() {
     let mut feed = a.presence::<()>("hall").watch();
     gather(&mut feed, 1).await;
     b.extend(Arc::new(Malformed)).await.unwrap().send(&a.id(), vec![9; 9]).unwrap();
-    assert_eq!(next(&mut feed).await, Change::Left { id: member.id() });
-    assert_eq!(next(&mut feed).await, Change::Joined { id: member.id(), value: () });
+    assert_eq!(next(&mut feed).await, left(member.id()));
+    assert_eq!(next(&mut feed).await, joined(member.id(), ()));
 }
 
 #[tokio::test]
@@ -314,4 +315,12 @@ async fn an_application_has_the_rooms_of_its_node() {
     let _member = app.presence("hall").join(());
     gather(&mut app.node().presence::<()>("hall").watch(), 1).await;
     assert!(app.shutdown(PATIENCE).await.is_clean());
+}
+
+fn joined<V: Serialize + DeserializeOwned>(id: MemberId, value: V) -> Change<V> {
+    serde_json::from_value(json!({ "joined": { "id": id, "value": value } })).unwrap()
+}
+
+fn left<V: DeserializeOwned>(id: MemberId) -> Change<V> {
+    serde_json::from_value(json!({ "left": { "id": id } })).unwrap()
 }

@@ -9,7 +9,7 @@ use super::advice::{self, need_feature};
 use super::block::{Block, Form};
 use super::method::error_in_answer;
 use super::spans::at;
-use super::{hosts, quiet};
+use super::{hosts, quiet, spelling};
 
 /// The parts of `impl Durable` that follow from the methods.
 struct Dispatch {
@@ -47,6 +47,11 @@ fn events(block: &Block, event: &Type) -> TokenStream {
         let text = "the option `event` gives the handle a method `events`: rename this one";
         return Error::new(method.ident.span(), text).into_compile_error();
     }
+    let actor = matches!(block.form, Form::Inherent).then_some(&block.subject);
+    let event = match spelling::without_self(event, actor) {
+        Ok(event) => event,
+        Err(why) => return why.into_compile_error(),
+    };
     let (handle, quiet) = (block.named("Ref"), quiet());
     let events = at(event.span(), quote!(::umbel::durable::events_by));
     quote! {

@@ -37,11 +37,7 @@ async fn read(response: SseResponse) -> (String, u32) {
 #[tokio::test(start_paused = true)]
 async fn each_end_of_a_feed_has_its_event_and_shows_no_detail() {
     let reset = |reason| format!("event: reset\ndata: {{\"reason\":\"{reason}\"}}\nid: -");
-    let undecodable = |is_recent| FeedError::Undecodable {
-        position: "7".into(),
-        why: "secret".into(),
-        is_recent,
-    };
+    let undecodable = |is_recent| FeedError::undecodable("7".into(), "secret".into(), is_recent);
     let failed = "event: failed\ndata: {\"feed\":\"message\"}".to_owned();
     for (why, wanted, wait, status) in [
         (FeedError::Interrupted("secret".into()), String::new(), 500..3000, 503),
