@@ -2,6 +2,7 @@
 
 mod driver;
 mod latest;
+mod permits;
 mod source;
 mod table;
 
@@ -56,7 +57,8 @@ impl<A: Interface, M: Method<A>> Call<'_, A, M> {
     ///
     /// The method runs again after a call that can change the state, and only while a reader waits. Its answer
     /// should therefore depend only on that state. All readers of an equal call on one node share these runs.
-    /// [`Call::within`] limits each run, and one that is too late is repeated.
+    /// [`Call::within`] limits each run, and one that is too late is repeated. Calls with distinct arguments
+    /// run a few at a time, so each is updated later when there are many.
     ///
     /// The feed ends with [`FeedError::Interrupted`] if the actor has ended for good, or this system stops. It ends
     /// with [`FeedError::Failed`] for a service or a pool, if the actor begins to read it in its own turn, and if

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use umbel_supervision::Backoff;
 
 use super::latest::Latest;
+use super::permits::{Permit, Permits};
 use super::source::{Host, Source};
 use crate::address::{ASK_DEADLINE, AddressKey};
 use crate::ask::reply::Answer;
@@ -40,6 +41,7 @@ struct Driver<'a> {
     host: &'a Host,
     source: &'a dyn Source,
     latest: &'a Latest,
+    permits: &'a Permits,
     /// The earliest time of the next evaluation.
     next: Instant,
     failures: u32,
@@ -52,9 +54,11 @@ pub(super) async fn run(
     host: &Host,
     source: &dyn Source,
     latest: &Latest,
+    permits: &Permits,
 ) -> Result<Infallible, FeedError> {
     let next = Instant::now();
-    let mut driver = Driver { system, host, source, latest, next, failures: 0, absent_since: None };
+    let mut driver =
+        Driver { system, host, source, latest, permits, next, failures: 0, absent_since: None };
     if let Host::Durable(..) = host {
         return driver.follow_commits().await;
     }
@@ -67,17 +71,17 @@ pub(super) fn stopped() -> FeedError {
     FeedError::Interrupted("the system has stopped".into())
 }
 
-impl Driver<'_> {
+impl<'a> Driver<'a> {
     async fn follow_commits(&mut self) -> Result<Infallible, FeedError> {
         let in_turn = || FeedError::Failed("the handle of a turn cannot watch its actor".into());
         let mut changes = self.source.changes().ok_or_else(in_turn)?.fuse();
         loop {
             changes.next().await.ok_or_else(stopped)?;
             loop {
-                let began = self.until_due().await?;
+                let (began, permit) = self.until_due().await?;
                 // This evaluation covers the commits so far.
                 changes.next().now_or_never();
-                match self.ask_plainly(began).await {
+                match self.ask_plainly(began, permit).await {
                     Ok(()) => break,
                     Err(why) => self.failed(&why)?,
                 }
@@ -87,7 +91,7 @@ impl Driver<'_> {
 
     /// Makes one evaluation, and waits until its answer may be outdated.
     async fn follow_signal(&mut self) -> Result<(), FeedError> {
-        let began = self.until_due().await?;
+        let (began, permit) = self.until_due().await?;
         // A former holder may be frozen, and an actor that has lost its name goes on. Neither fires its signals.
         let mut moved = self.source.until_moved();
         let (signal, fired) = Answer::standing();
@@ -96,6 +100,7 @@ impl Driver<'_> {
             self.next = after(PAUSE_MIN);
             return Ok(());
         };
+        drop(permit);
         match outcome {
             Ok(answer) => {
                 self.succeeded(began);
@@ -133,8 +138,8 @@ impl Driver<'_> {
     /// Asks at intervals for a while, because the actor's node is older, or the link takes no more signals.
     async fn do_without_signal(&mut self) -> Result<(), FeedError> {
         for _ in 0..PLAIN_ASKS {
-            let began = self.until_due().await?;
-            match self.ask_plainly(began).await {
+            let (began, permit) = self.until_due().await?;
+            match self.ask_plainly(began, permit).await {
                 Ok(()) => sleep(PLAIN_INTERVAL).await,
                 // If the method has panicked, each repetition would fail the actor again.
                 Err(why @ Error::Ask(AskError::Dropped)) => {
@@ -146,20 +151,24 @@ impl Driver<'_> {
         Ok(())
     }
 
-    async fn ask_plainly(&mut self, began: Instant) -> Result<(), Error> {
-        self.latest.publish(self.source.ask(None, EVALUATION_WITHIN).await?, None);
+    async fn ask_plainly(&mut self, began: Instant, permit: Permit<'a>) -> Result<(), Error> {
+        let answer = self.source.ask(None, EVALUATION_WITHIN).await?;
+        drop(permit);
+        self.latest.publish(answer, None);
         self.succeeded(began);
         Ok(())
     }
 
-    /// Waits until the next evaluation is needed and allowed, and returns that time.
-    async fn until_due(&self) -> Result<Instant, FeedError> {
+    /// Waits until the next evaluation is needed and allowed, and returns that time. Hold the permit only during
+    /// the ask, which has a deadline.
+    async fn until_due(&self) -> Result<(Instant, Permit<'a>), FeedError> {
         self.latest.until_wanted().await;
         if self.next > Instant::now() {
             sleep_until(self.next).await;
         }
+        let permit = self.permits.take(self.latest.until_new_reader()).await;
         self.latest.begin();
-        if self.system.is_stopping() { Err(stopped()) } else { Ok(Instant::now()) }
+        if self.system.is_stopping() { Err(stopped()) } else { Ok((Instant::now(), permit)) }
     }
 
     fn succeeded(&mut self, began: Instant) {

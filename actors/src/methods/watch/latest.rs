@@ -37,6 +37,8 @@ struct State {
     wanted_until: Option<Instant>,
     /// True if a waiting reader has not seen `answer`, and so needs an equal one, too.
     has_reader_behind: bool,
+    /// True if a reader waits for its first answer.
+    has_new_reader: bool,
     error: Option<FeedError>,
 }
 
@@ -90,6 +92,10 @@ impl Latest {
             state.wanted_until = Some(after(DEMAND_LASTS));
             self.wanted.notify_one();
         }
+        if cursor.0.is_none() && !state.has_new_reader {
+            state.has_new_reader = true;
+            self.wanted.notify_one();
+        }
         Ok(None)
     }
 
@@ -97,6 +103,13 @@ impl Latest {
     pub(super) async fn until_wanted(&self) {
         self.state.lock().is_stale = true;
         while self.state.lock().wanted_until.is_none() {
+            self.wanted.notified().await;
+        }
+    }
+
+    /// Waits until a reader needs its first answer.
+    pub(super) async fn until_new_reader(&self) {
+        while !self.state.lock().has_new_reader {
             self.wanted.notified().await;
         }
     }
@@ -121,6 +134,7 @@ impl Latest {
         if is_new || state.has_reader_behind || state.wanted_until <= Some(Instant::now()) {
             state.wanted_until = None;
             state.has_reader_behind = false;
+            state.has_new_reader = false;
             drop(state);
             self.published.notify_waiters();
         }

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use super::driver::{self, stopped};
 use super::latest::Latest;
+use super::permits::Permits;
 use super::source::{Host, Source};
 use crate::live::FeedError;
 use crate::system::System;
@@ -17,10 +18,13 @@ use crate::task;
 
 /// The running watches of one system.
 #[derive(Default)]
-pub(crate) struct Table(Mutex<BTreeMap<Key, Vec<Entry>>>);
+pub(crate) struct Table(Mutex<BTreeMap<Host, BTreeMap<TypeId, Method>>>);
 
-/// The actor and the method. Arguments have no order and no hash.
-type Key = (Host, TypeId);
+/// The watches of one method of one actor. Arguments have no order and no hash.
+struct Method {
+    entries: Vec<Entry>,
+    permits: Arc<Permits>,
+}
 
 struct Entry {
     source: Arc<dyn Source>,
@@ -36,7 +40,8 @@ pub(super) struct SharedWatch {
 /// The state of a watch's task. Dropping it removes the entry and ends the readers, also after a panic.
 struct Running {
     system: System,
-    key: Key,
+    host: Host,
+    permits: Arc<Permits>,
     source: Arc<dyn Source>,
     latest: Arc<Latest>,
     error: Option<FeedError>,
@@ -46,9 +51,13 @@ struct Running {
 pub(super) fn join(source: Arc<dyn Source>) -> Result<Arc<SharedWatch>, FeedError> {
     let (system, host) = source.locate()?;
     let runtime = Handle::try_current().map_err(|why| FeedError::Failed(why.to_string()))?;
-    let key = (host, source.method());
     let mut table = system.watches().0.lock();
-    let entries = table.entry(key.clone()).or_default();
+    let methods = table.entry(host.clone()).or_default();
+    let sibling = methods.values().next().map(|it| it.permits.clone());
+    let Method { entries, permits } = methods.entry(source.method()).or_insert_with(|| Method {
+        entries: Vec::new(),
+        permits: Arc::new(Permits::new(sibling.as_deref())),
+    });
     let mut equal = entries.iter().filter(|it| source.is_same_call(&*it.source));
     if let Some(watch) = equal.find_map(|it| it.watch.upgrade()) {
         return Ok(watch);
@@ -57,20 +66,21 @@ pub(super) fn join(source: Arc<dyn Source>) -> Result<Arc<SharedWatch>, FeedErro
     let latest = Arc::new(Latest::default());
     let watch = Arc::new(SharedWatch { latest: latest.clone(), _in_use: in_use });
     entries.push(Entry { source: source.clone(), watch: Arc::downgrade(&watch) });
+    let permits = permits.clone();
     drop(table);
-    let running = Running { system, key, source, latest, error: None };
+    let running = Running { system, host, permits, source, latest, error: None };
     task::spawn_on(&runtime, Box::pin(running.run(unused)));
     Ok(watch)
 }
 
 impl Running {
     async fn run(mut self, unused: oneshot::Receiver<()>) {
-        let Self { system, key: (host, _), source, latest, error } = &mut self;
+        let Self { system, host, permits, source, latest, error } = &mut self;
         *error = tokio::select! {
             biased;
             _ = unused => None,
             () = system.stopped() => Some(stopped()),
-            ended = driver::run(system, host, &**source, latest) => ended.err(),
+            ended = driver::run(system, host, &**source, latest, permits) => ended.err(),
         };
     }
 }
@@ -78,10 +88,15 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         let mut table = self.system.watches().0.lock();
-        if let Some(entries) = table.get_mut(&self.key) {
+        if let Some(methods) = table.get_mut(&self.host)
+            && let Some(Method { entries, .. }) = methods.get_mut(&self.source.method())
+        {
             entries.retain(|it| !Arc::ptr_eq(&it.source, &self.source));
             if entries.is_empty() {
-                table.remove(&self.key);
+                methods.remove(&self.source.method());
+            }
+            if methods.is_empty() {
+                table.remove(&self.host);
             }
         }
         drop(table);
