@@ -140,6 +140,12 @@ macro_rules! subject {
                 sleep(time).await;
             }
 
+            /// Returns the sum after some work.
+            pub async fn plus(&self, more: u32, work: Duration) -> u32 {
+                sleep(work).await;
+                self.count + more
+            }
+
             pub fn divide(&self, by: u32) -> u32 {
                 self.count / by
             }
