@@ -19,7 +19,7 @@ use tower::Service;
 
 use crate::deadline::RequestTimer;
 use crate::event::Retry;
-use crate::last_event_id::resumes_feed;
+use crate::last_event_id::{repeats_feed, resumes_feed};
 use crate::metrics::Metrics;
 use crate::origin::foreign_origin;
 use crate::phase::Phases;
@@ -83,6 +83,7 @@ impl Dispatch {
         let is_get = request.method() == Method::GET;
         // An `EventSource` gives up at status 503. The clients of other streams rely on that status.
         let is_retried = is_get && own.is_none() && resumes_feed(request.headers());
+        let is_repetition = is_get && repeats_feed(request.headers(), request.uri());
         let origin = foreign_origin(request.headers());
         let answer = async {
             let response = match (found, own) {
@@ -97,7 +98,7 @@ impl Dispatch {
         };
         let mut response = Self::within_deadline(&timer, answer, &phases).await;
         if is_get {
-            self.readers.admit(&mut response, origin.as_ref());
+            self.readers.admit(&mut response, origin.as_ref(), is_repetition);
         }
         tracker.status = Some(response.status());
         if is_retried && response.status() == StatusCode::SERVICE_UNAVAILABLE {

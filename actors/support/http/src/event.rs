@@ -20,6 +20,7 @@ const RESERVED: &[&str] = &[
     "failed",
     "end",
     "unavailable",
+    "handled",
     "refused",
 ];
 

@@ -1,11 +1,14 @@
 //! The feeds of one client, merged into one sequence of events.
 
 mod server_sent;
+mod session;
 mod web_socket;
 
 use std::cell::Cell;
 use std::fmt;
+use std::mem::replace;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -19,8 +22,9 @@ use umbel_actors::live::{FeedError, Item, Progress};
 pub use self::server_sent::{SseResponse, sse};
 pub use self::web_socket::{WebSocketResponse, websocket};
 use crate::event::{Event, MESSAGE, Retry, is_free_name};
-use crate::last_event_id::NO_POSITION;
+use crate::last_event_id::{BEGUN, NO_POSITION};
 use crate::problem::Problem;
+use crate::readers::Signals;
 
 /// Time between two comments or pings. Proxies commonly close a connection after 30 s of silence.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
@@ -34,7 +38,7 @@ const HISTORY_MAX: usize = 10_000;
 /// Size of stored events after which a response ends.
 const HISTORY_BYTES_MAX: usize = 16 << 20;
 
-/// Time for which a response goes on after a further feed has failed.
+/// Time for which a response goes on after one of its feeds has failed.
 const AFTER_FAILURE: Duration = Duration::from_secs(30);
 
 /// A main feed and further ones, which take turns.
@@ -45,7 +49,12 @@ struct Feeds {
     history: usize,
     history_bytes: usize,
     has_sent_id: bool,
-    /// The end of the response, once a further feed has failed.
+    has_sent_item: bool,
+    has_sent_reset: bool,
+    /// True if the client's messages are handled.
+    has_handler: bool,
+    signals: Arc<Signals>,
+    /// The end of the response, once a feed has failed.
     end: Option<Pin<Box<Sleep>>>,
 }
 
@@ -57,8 +66,18 @@ struct Source {
 impl Feeds {
     fn new<T: Item>(main: impl Stream<Item = Result<T, FeedError>> + Send + 'static) -> Self {
         let sources = Vec::with_capacity(2);
-        let mut feeds =
-            Self { sources, turn: 0, history: 0, history_bytes: 0, has_sent_id: false, end: None };
+        let mut feeds = Self {
+            sources,
+            turn: 0,
+            history: 0,
+            history_bytes: 0,
+            has_sent_id: false,
+            has_sent_item: false,
+            has_sent_reset: false,
+            has_handler: false,
+            signals: Arc::default(),
+            end: None,
+        };
         feeds.add(MESSAGE, main);
         feeds
     }
@@ -78,14 +97,25 @@ impl Feeds {
     }
 
     fn poll_main(&mut self, context: &mut Context<'_>) -> Poll<Option<Event>> {
+        let is_repetition = self.signals.is_repetition.get().copied();
+        if is_repetition == Some(true) && !replace(&mut self.has_sent_reset, true) {
+            return Poll::Ready(Some(reset("repeated")));
+        }
         let (polled, progress) =
             Progress::during(|| self.sources[0].events.poll_next_unpin(context));
         self.history += progress.history;
         let event = match polled {
             Poll::Pending if progress.start.is_none() || self.has_sent_id => return Poll::Pending,
             Poll::Pending => Event::new("start", Value::Null).at(progress.start),
-            Poll::Ready(Some(Ok(event))) => event,
-            Poll::Ready(Some(Err(why))) => return self.finish(last_event(why)),
+            Poll::Ready(Some(Ok(event))) => {
+                let is_first = !replace(&mut self.has_sent_item, true);
+                if is_first && event.id.is_none() && is_repetition.is_some() {
+                    self.has_sent_id = true;
+                    return Poll::Ready(Some(event.at(Some(BEGUN.into()))));
+                }
+                event
+            }
+            Poll::Ready(Some(Err(why))) => return self.end_main(last_event(why)),
             Poll::Ready(None) => {
                 return self.finish(Some(Event::new("end", Value::Null).retry(Retry::Tomorrow)));
             }
@@ -101,6 +131,20 @@ impl Feeds {
             }
         }
         Poll::Ready(Some(event))
+    }
+
+    /// Ends the main feed. If a new request may fail as well, the rest of the response goes on.
+    fn end_main(&mut self, last: Option<Event>) -> Poll<Option<Event>> {
+        let has_rest = self.has_handler || self.sources.len() > 1;
+        match last {
+            // With a new id, the next request gets past the error.
+            Some(event) if has_rest && event.id.is_none() => {
+                self.sources[0].events = Box::pin(futures_util::stream::pending());
+                self.end.get_or_insert_with(|| Box::pin(sleep(AFTER_FAILURE)));
+                Poll::Ready(Some(Event { retry: None, ..event }))
+            }
+            last => self.finish(last),
+        }
     }
 
     fn poll_further(&mut self, index: usize, context: &mut Context<'_>) -> Poll<Option<Event>> {
@@ -164,8 +208,6 @@ impl fmt::Debug for Feeds {
 /// Returns the event that reports an error of the main feed, unless the client can simply resume.
 fn last_event(why: FeedError) -> Option<Event> {
     log(MESSAGE, &why);
-    let reset =
-        |reason| Event::new("reset", json!({ "reason": reason })).at(Some(NO_POSITION.into()));
     Some(match why {
         FeedError::Interrupted(_) => return None,
         FeedError::InvalidPosition => reset("invalid"),
@@ -178,6 +220,10 @@ fn last_event(why: FeedError) -> Option<Event> {
         }
         _ => failed(MESSAGE).retry(Retry::Later),
     })
+}
+
+fn reset(reason: &str) -> Event {
+    Event::new("reset", json!({ "reason": reason })).at(Some(NO_POSITION.into()))
 }
 
 fn failed(feed: &str) -> Event {

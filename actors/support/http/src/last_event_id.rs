@@ -3,14 +3,17 @@
 use std::convert::Infallible;
 
 use axum::extract::{FromRequestParts, Query};
-use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Uri};
 use umbel_actors::live::{Position, Start};
 
 /// The id that stands for no position. After an empty id a browser would send no header, so that an
 /// outdated parameter in its URL would count again.
 pub(crate) const NO_POSITION: &str = "-";
+
+/// The id of the first item of a feed without positions.
+pub(crate) const BEGUN: &str = "~";
 
 /// An extractor for the id of the last event that a client has received. See [`sse`](crate::sse).
 ///
@@ -38,18 +41,20 @@ impl LastEventId {
     pub fn position(&self) -> Option<&Position> {
         self.0.as_ref()
     }
+}
 
-    fn read(request: &Parts) -> Option<Position> {
-        let text = match request.headers.get("last-event-id").filter(|it| !it.is_empty()) {
-            Some(header) => String::from_utf8_lossy(header.as_bytes()).into_owned(),
-            None => {
-                let Query(pairs) =
-                    Query::<Vec<(String, String)>>::try_from_uri(&request.uri).ok()?;
-                pairs.into_iter().rfind(|(name, _)| name == "last_event_id")?.1
-            }
-        };
-        (!text.is_empty() && text != NO_POSITION).then(|| text.into())
+fn last_id(headers: &HeaderMap, uri: &Uri) -> Option<String> {
+    if let Some(header) = headers.get("last-event-id").filter(|it| !it.is_empty()) {
+        return Some(String::from_utf8_lossy(header.as_bytes()).into_owned());
     }
+    uri.query().filter(|it| it.contains("last_event_id"))?;
+    let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).ok()?;
+    Some(pairs.into_iter().rfind(|(name, _)| name == "last_event_id")?.1)
+}
+
+/// Returns whether the client has items of a feed without positions.
+pub(crate) fn repeats_feed(headers: &HeaderMap, uri: &Uri) -> bool {
+    last_id(headers, uri).is_some_and(|id| id == BEGUN)
 }
 
 /// Returns whether these are the headers of an `EventSource` whose last id has the form of a position
@@ -67,6 +72,7 @@ impl<S: Sync> FromRequestParts<S> for LastEventId {
     type Rejection = Infallible;
 
     async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self(Self::read(request)))
+        let id = last_id(&request.headers, &request.uri);
+        Ok(Self(id.filter(|id| !["", NO_POSITION, BEGUN].contains(&id.as_str())).map(Into::into)))
     }
 }

@@ -13,6 +13,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
 use serde_json::Value;
+use tokio::sync::Notify;
 
 use crate::event::{Event, Retry};
 use crate::options::HttpOptions;
@@ -46,6 +47,16 @@ pub struct Reader {
     permit: Option<Arc<ReaderPermit>>,
     /// The foreign origins whose pages may open this WebSocket.
     origins: Vec<String>,
+    signals: Arc<Signals>,
+}
+
+/// The signals of the server to the feeds of a response.
+#[derive(Default)]
+pub(crate) struct Signals {
+    /// Whether the client has items of a feed without positions. It is set only for a reader.
+    pub(crate) is_repetition: OnceLock<bool>,
+    /// Makes a WebSocket close.
+    pub(crate) stop: Notify,
 }
 
 /// A reader that the server has admitted.
@@ -53,6 +64,7 @@ pub(crate) struct Admitted {
     /// Resolves when the response has to end, because its module does.
     pub(crate) end: BoxFuture<'static, ()>,
     pub(crate) permit: Arc<ReaderPermit>,
+    pub(crate) signals: Arc<Signals>,
 }
 
 /// A part of the limit, which is returned on drop.
@@ -74,7 +86,12 @@ impl Readers {
     }
 
     /// Gives a permit to a response that has feeds, or replaces the response by a refusal.
-    pub(crate) fn admit(&self, response: &mut Response, foreign_origin: Option<&HeaderValue>) {
+    pub(crate) fn admit(
+        &self,
+        response: &mut Response,
+        foreign_origin: Option<&HeaderValue>,
+        is_repetition: bool,
+    ) {
         let status = response.status();
         let Some(reader) = Reader::of(response) else { return };
         if let Some(origin) = foreign_origin
@@ -87,6 +104,7 @@ impl Readers {
             *response = ([(CONNECTION, "close")], problem).into_response();
             return;
         }
+        let _ = reader.signals.is_repetition.set(is_repetition);
         reader.permit = self.permit();
         let _ = reader.verdict.set(reader.permit.is_some().then(|| self.options.clone()));
         if reader.permit.is_some() {
@@ -123,8 +141,8 @@ impl Readers {
 }
 
 impl Reader {
-    pub(crate) fn allowing(origins: Vec<String>) -> Self {
-        Self { origins, ..Self::default() }
+    pub(crate) fn new(signals: Arc<Signals>, origins: Vec<String>) -> Self {
+        Self { verdict: Arc::default(), end: None, permit: None, origins, signals }
     }
 
     /// Returns the extension of a response to a GET, if the server treats its client as a reader.
@@ -158,7 +176,7 @@ impl Admitted {
             Some(end) => end(),
             None => Box::pin(std::future::pending()),
         };
-        Some(Self { end, permit })
+        Some(Self { end, permit, signals: reader.signals })
     }
 }
 

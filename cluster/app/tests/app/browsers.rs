@@ -44,6 +44,7 @@ async fn until(mut is_so: impl FnMut() -> bool) {
 
 /// A module that counts its open feeds and their items.
 #[derive(Clone, Default)]
+#[expect(clippy::redundant_allocation, reason = "the inner `Arc` counts only the feeds")]
 struct News(Arc<Arc<AtomicUsize>>);
 
 impl News {
@@ -58,7 +59,9 @@ impl News {
             _ => stream::iter(["hi".to_owned()]).chain(stream::pending()).boxed(),
         };
         let count = (*self.0).clone();
-        items.inspect(move |_| _ = count.fetch_add(1, Ordering::SeqCst)).map(Ok)
+        let failure = (kind == "broken").then(|| Err(FeedError::Failed("broken".into())));
+        stream::iter(failure)
+            .chain(items.inspect(move |_| _ = count.fetch_add(1, Ordering::SeqCst)).map(Ok))
     }
 
     fn router(&self) -> Router {
@@ -77,7 +80,7 @@ async fn socket(
 ) -> impl IntoResponse {
     let socket = websocket(upgrade, news.feed(&kind)).allow_origin("https://friend.test");
     socket.message_bytes_max(100).on_message(async |status: u16| match status {
-        200 => Ok(()),
+        200 => Ok("fine"),
         _ => Err(Problem::new(StatusCode::from_u16(status).expect("this is a status"))),
     })
 }
@@ -137,7 +140,7 @@ async fn next(socket: &mut Socket) -> Value {
 #[tokio::test]
 async fn a_complete_feed_arrives_by_each_protocol() {
     let (_server, address, _) = serve(HOUR).await;
-    let end = "\n\ndata: \"hi\"\n\nevent: end\ndata: null\nretry: 86400000\n\n";
+    let end = "\n\ndata: \"hi\"\nid: ~\n\nevent: end\ndata: null\nretry: 86400000\n\n";
     let response = listen(address, "short").await;
     assert_eq!(response.headers()["content-type"], "text/event-stream");
     assert_eq!(response.headers()["x-accel-buffering"], "no");
@@ -147,7 +150,7 @@ async fn a_complete_feed_arrives_by_each_protocol() {
         ("GET /news/sse/short HTTP/1.0", end),
         ("GET /news/sse/short HTTP/1.0\r\nConnection: keep-alive", end),
         ("GET /healthz HTTP/1.1\r\n\r\nGET /news/sse/short HTTP/1.1", &chunked),
-        ("POST /news/sse/short HTTP/1.1\r\nConnection: close", &chunked),
+        ("POST /news/sse/short HTTP/1.1\r\nConnection: close", &chunked.replace("id: ~\n", "")),
         ("HEAD /news/sse/quiet HTTP/1.0", "GMT\r\n\r\n"),
     ] {
         let mut raw = TcpStream::connect(address).await.unwrap();
@@ -157,7 +160,7 @@ async fn a_complete_feed_arrives_by_each_protocol() {
         assert!(text.ends_with(end), "{request}: {text:?}");
     }
     let mut socket = connect(address, "short").await.unwrap();
-    assert_eq!(next(&mut socket).await, json!({"event": "message", "data": "hi"}));
+    assert_eq!(next(&mut socket).await, json!({"event": "message", "data": "hi", "id": "~"}));
     assert_eq!(next(&mut socket).await["event"], "end");
     assert_eq!(next(&mut socket).await, 1000);
     let body = to_bytes(listen_by_http2(address, "short").await, 1000);
@@ -243,13 +246,63 @@ async fn a_websocket_outlasts_refused_messages_but_not_a_large_one() {
     for message in ["200", "409", "no JSON", "0"] {
         socket.send(message.into()).await.unwrap();
     }
-    for status in [409, 422, 500] {
+    assert_eq!(next(&mut socket).await, json!({"event": "handled", "number": 1, "data": "fine"}));
+    for (number, status) in [(2, 409), (3, 422), (4, 500)] {
         let event = next(&mut socket).await;
+        assert_eq!(event["number"], number);
         assert!(event["event"] == "refused" && event["data"]["status"] == status, "{event}");
     }
     socket.send("1".repeat(101).into()).await.unwrap();
     assert_eq!(next(&mut socket).await, 1008);
     assert_eq!(news.open(), 0);
+}
+
+#[tokio::test]
+async fn a_websocket_handles_messages_after_its_main_feed_has_failed() {
+    let (_server, address, _) = serve(HOUR).await;
+    let mut socket = connect(address, "broken").await.unwrap();
+    assert_eq!(next(&mut socket).await["event"], "failed");
+    socket.send("200".into()).await.unwrap();
+    assert_eq!(next(&mut socket).await["event"], "handled");
+}
+
+#[tokio::test]
+async fn a_websocket_that_the_server_ends_answers_or_refuses_each_message() {
+    for kind in ["short", "quiet"] {
+        let (server, address, _) = serve(HOUR).await;
+        let mut socket = connect(address, kind).await.unwrap();
+        for _ in 0..200 {
+            socket.feed("200".into()).await.unwrap();
+        }
+        socket.flush().await.unwrap();
+        let reading = async {
+            let mut numbers = Vec::new();
+            while let Some(Ok(message)) = socket.next().await {
+                let Ok(json) = message.to_text().unwrap().parse::<Value>() else { continue };
+                numbers.extend(json["number"].as_u64());
+                numbers.extend(json["refused_from"].as_u64().unwrap_or(201)..=200);
+            }
+            numbers
+        };
+        let (numbers, _) = tokio::join!(soon(reading), soon(server.shutdown(HOUR)));
+        assert_eq!(numbers, Vec::from_iter(1..=200), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_repetition_of_a_feed_without_positions_begins_with_reset() {
+    let (_server, address, _) = serve(HOUR).await;
+    let reset = "event: reset\ndata: {\"reason\":\"repeated\"}\nid: -\n\n";
+    for (last, first) in [("", ""), ("-", ""), ("~", reset)] {
+        let request = reqwest::Client::new().get(format!("http://{address}/news/sse/short"));
+        let response = soon(request.header("last-event-id", last).send()).await.unwrap();
+        let text = soon(response.text()).await.unwrap();
+        let (_retry, events) = text.split_once("\n\n").unwrap();
+        assert!(events.starts_with(&format!("{first}data: \"hi\"\nid: ~\n")), "{text}");
+    }
+    let mut socket = connect(address, "quiet?last_event_id=%7E").await.unwrap();
+    assert_eq!(next(&mut socket).await["event"], "reset");
+    assert_eq!(next(&mut socket).await["data"], "hi");
 }
 
 #[tokio::test]

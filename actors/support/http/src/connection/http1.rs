@@ -75,7 +75,7 @@ impl Connection {
                 } else if let Some(slot) = handover.slot.upgrade() {
                     slot.exchange(reader.permit);
                     let end = || UpgradeEnd::new(Box::pin(self.draining()), Box::pin(pending()));
-                    response.extensions_mut().get_or_insert_with(end);
+                    response.extensions_mut().get_or_insert_with(end).leave_to(reader.signals);
                 }
             }
             if let Some(begun) = Upgrade::begin(&response, &self.socket) {

@@ -8,6 +8,7 @@ use axum::http::{Response, StatusCode};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 
+use crate::readers::Signals;
 use crate::routes::Generation;
 use crate::socket::SocketControl;
 use crate::tracker::TrackedBody;
@@ -25,6 +26,15 @@ impl UpgradeEnd {
     /// `cut_off`, the connection is closed.
     pub fn new(close: BoxFuture<'static, ()>, cut_off: BoxFuture<'static, ()>) -> Self {
         Self { close: close.shared(), cut_off: cut_off.shared() }
+    }
+
+    /// Lets a reader's WebSocket close itself, because it could answer nothing after a close frame.
+    pub(super) fn leave_to(&mut self, reader: Arc<Signals>) {
+        let close = self.close.clone().then(move |()| {
+            reader.stop.notify_one();
+            pending()
+        });
+        self.close = close.boxed().shared();
     }
 }
 

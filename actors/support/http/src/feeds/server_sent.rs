@@ -38,6 +38,9 @@ pub struct SseResponse(Feeds);
 /// | `end` | the feed is complete | after a day, unless the page closes it |
 ///
 /// The event `start` only carries the id at which a feed begins that has no event yet.
+///
+/// A feed without positions begins again with each connection. Umbel's server gives its first item
+/// the id `~`, and sends `reset` first to a client that returns with that id.
 pub fn sse<T: Item>(
     feed: impl Stream<Item = Result<T, FeedError>> + Send + 'static,
 ) -> SseResponse {
@@ -47,8 +50,9 @@ pub fn sse<T: Item>(
 impl SseResponse {
     /// Adds a feed whose events have a name and no id. The feeds take turns.
     ///
-    /// The response outlasts this feed's completion. If this feed fails, the page gets `failed`, and
-    /// the response ends 30 s later. A name of Umbel's or the browser's own events gives status 500.
+    /// The response outlasts this feed's completion. If this feed or the main one fails or is
+    /// unavailable, the others go on for 30 s, and then the response ends.
+    /// A name of Umbel's or the browser's own events gives status 500.
     pub fn and<T: Item>(
         mut self,
         name: &'static str,
@@ -64,8 +68,9 @@ impl IntoResponse for SseResponse {
         if let Some(problem) = self.0.mistake() {
             return problem.into_response();
         }
+        let reader = Reader::new(self.0.signals.clone(), Vec::new());
         let body = Body::from_stream(Batches { feeds: self.0, keep_alive: None });
-        let mut response = (Extension(Reader::default()), body).into_response();
+        let mut response = (Extension(reader), body).into_response();
         set_event_headers(response.headers_mut());
         response
     }

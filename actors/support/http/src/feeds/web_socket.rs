@@ -1,36 +1,21 @@
 //! Feeds and a client's messages on a WebSocket.
 
 use std::fmt;
-use std::panic::AssertUnwindSafe;
-use std::pin::pin;
-use std::time::Duration;
 
-use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
-use axum::http::StatusCode;
+use axum::extract::ws::WebSocketUpgrade;
 use axum::response::{IntoResponse, Response};
-use futures_util::future::BoxFuture;
-use futures_util::stream::{SplitSink, SplitStream};
-use futures_util::{FutureExt, SinkExt, Stream, StreamExt};
+use futures_util::Stream;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::mpsc;
-use tokio::task::yield_now;
-use tokio::time::{sleep, timeout};
 use umbel_actors::live::{FeedError, Item};
 
-use super::{BATCH_BYTES, Feeds, KEEP_ALIVE};
-use crate::event::Event;
-use crate::options::HttpOptions;
+use super::session::{Handler, serve};
+use super::{BATCH_BYTES, Feeds};
 use crate::problem::Problem;
 use crate::readers::Reader;
 
-/// Maximum time to send the close frame, and to wait for that of the client.
-const CLOSE_WITHIN: Duration = Duration::from_secs(1);
-
 /// Initial size of the buffer for a client's messages. The default would be 128 KiB.
 const READ_BUFFER_BYTES: usize = 1024;
-
-type Handling = BoxFuture<'static, Result<(), Problem>>;
-type Handler = Box<dyn FnMut(&[u8]) -> serde_json::Result<Handling> + Send>;
 
 /// A response that opens a WebSocket, which [`websocket`] returns.
 #[must_use = "return it from the handler"]
@@ -49,7 +34,7 @@ pub struct WebSocketResponse {
 /// complete. After any other code, the page should reconnect with the parameter `last_event_id`.
 ///
 /// The client gets a ping every 15 s. It is closed if it does not answer or read within
-/// [`HttpOptions::stall`].
+/// [`HttpOptions::stall`](crate::HttpOptions::stall).
 ///
 /// Browsers let any site open a WebSocket with the user's cookies. So Umbel's server answers 403 if
 /// `Origin` matches neither `Host` nor `X-Forwarded-Host`: see [`WebSocketResponse::allow_origin`].
@@ -79,16 +64,27 @@ impl WebSocketResponse {
 
     /// Sets the handler of the client's messages, which are JSON. Without one, they are refused.
     ///
-    /// It handles one message at a time, within [`HttpOptions::deadline`], while the feeds go on.
-    /// It finishes that message even if the socket closes. After an error or an invalid message, the
-    /// client gets the event `refused` with the problem.
-    pub fn on_message<M, F>(mut self, mut handle: impl FnMut(M) -> F + Send + 'static) -> Self
+    /// It handles one message at a time, within [`HttpOptions::deadline`](crate::HttpOptions::deadline),
+    /// while the feeds go on. It finishes that message even if the socket closes.
+    ///
+    /// Each message gets one answer with its number on the socket, from 1:
+    /// `{"event":"handled","number":1,"data":…}` with the handler's value, or `refused` with the
+    /// problem. When the server ends the socket, it refuses the waiting messages with status 503. The
+    /// reason of its close frame, such as `{"refused_from":8}`, refuses all later ones.
+    pub fn on_message<M, A, F>(mut self, mut handle: impl FnMut(M) -> F + Send + 'static) -> Self
     where
         M: DeserializeOwned,
-        F: Future<Output = Result<(), Problem>> + Send + 'static,
+        A: Serialize,
+        F: Future<Output = Result<A, Problem>> + Send + 'static,
     {
-        self.handler =
-            Some(Box::new(move |json| Ok(Box::pin(handle(serde_json::from_slice(json)?)))));
+        self.feeds.has_handler = true;
+        self.handler = Some(Box::new(move |json| {
+            let handling = handle(serde_json::from_slice(json)?);
+            Ok(Box::pin(async move {
+                serde_json::to_string(&handling.await?)
+                    .map_err(|why| Problem::internal(format!("an answer is no JSON: {why}")))
+            }))
+        }));
         self
     }
 
@@ -119,7 +115,7 @@ impl IntoResponse for WebSocketResponse {
         if let Some(problem) = feeds.mistake() {
             return problem.into_response();
         }
-        let reader = Reader::allowing(origins);
+        let reader = Reader::new(feeds.signals.clone(), origins);
         let extension = reader.clone();
         let mut response = upgrade
             .read_buffer_size(READ_BUFFER_BYTES)
@@ -129,112 +125,11 @@ impl IntoResponse for WebSocketResponse {
             .on_upgrade(move |socket| async move {
                 // hyper also hands over the connection of a refused request.
                 if let Some(options) = reader.options() {
-                    serve(socket, feeds, handler, &options).await;
+                    let signals = feeds.signals.clone();
+                    serve(socket, feeds, handler, &options, &signals.stop).await;
                 }
             });
         response.extensions_mut().insert(extension);
         response
-    }
-}
-
-async fn serve(socket: WebSocket, feeds: Feeds, handler: Option<Handler>, options: &HttpOptions) {
-    let (mut output, mut input) = socket.split();
-    let (refuse, refusals) = mpsc::channel(1);
-    let code = {
-        let mut receiving = pin!(receive(&mut input, handler, refuse, options));
-        tokio::select! {
-            biased;
-            code = &mut receiving => code,
-            code = send(&mut output, feeds, refusals, options.stall) => {
-                receiving.await;
-                code.unwrap_or(close_code::AWAY)
-            }
-        }
-    };
-    let closing = async {
-        // This fails if the client has closed first. Reading then sends the reply.
-        let _ = output.send(Message::Close(Some(CloseFrame { code, reason: "".into() }))).await;
-        while let Some(Ok(_)) = input.next().await {}
-    };
-    let _ = timeout(CLOSE_WITHIN, closing).await;
-}
-
-/// Sends events until the feeds end. Returns the close code, or `None` if the client does not read.
-async fn send(
-    output: &mut SplitSink<WebSocket, Message>,
-    mut feeds: Feeds,
-    mut refusals: mpsc::Receiver<Box<Event>>,
-    stall: Duration,
-) -> Option<u16> {
-    let mut ping = pin!(sleep(KEEP_ALIVE));
-    let mut code = close_code::AWAY;
-    let mut is_flushed = true;
-    loop {
-        let message = tokio::select! {
-            biased;
-            () = &mut ping => {
-                ping.set(sleep(KEEP_ALIVE));
-                Message::Ping(Default::default())
-            }
-            Some(event) = refusals.recv() => Message::text(event.to_json()),
-            event = feeds.next() => {
-                let Some(event) = event else { break };
-                if event.name == "end" {
-                    code = close_code::NORMAL;
-                }
-                Message::text(event.to_json())
-            }
-            () = async {}, if !is_flushed => {
-                timeout(stall, output.flush()).await.ok()?.ok()?;
-                is_flushed = true;
-                continue;
-            }
-        };
-        timeout(stall, output.feed(message)).await.ok()?.ok()?;
-        is_flushed = false;
-    }
-    timeout(stall, output.flush()).await.ok()?.ok()?;
-    Some(code)
-}
-
-/// Handles the client's messages until either direction ends. Returns the close code.
-async fn receive(
-    input: &mut SplitStream<WebSocket>,
-    mut handler: Option<Handler>,
-    refuse: mpsc::Sender<Box<Event>>,
-    options: &HttpOptions,
-) -> u16 {
-    loop {
-        // The feeds get their turn even if the client never pauses.
-        yield_now().await;
-        let received = tokio::select! {
-            biased;
-            () = refuse.closed() => return close_code::AWAY,
-            received = timeout(KEEP_ALIVE.saturating_add(options.stall), input.next()) => received,
-        };
-        let json = match received {
-            Ok(Some(Ok(Message::Ping(_) | Message::Pong(_)))) => continue,
-            Ok(Some(Ok(Message::Close(_))) | None) | Err(_) => return close_code::AWAY,
-            Ok(Some(Ok(message))) => message.into_data(),
-            Ok(Some(Err(why))) => {
-                tracing::debug!(%why, "a WebSocket failed");
-                return close_code::POLICY;
-            }
-        };
-        let handling = async {
-            match handler.as_mut().map(|handle| handle(&json)) {
-                Some(Ok(handling)) => handling.await,
-                _ => Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY)
-                    .detail("the message does not have the expected form")),
-            }
-        };
-        let problem =
-            match timeout(options.deadline, AssertUnwindSafe(handling).catch_unwind()).await {
-                Ok(Ok(Ok(()))) => continue,
-                Ok(Ok(Err(problem))) => problem,
-                Ok(Err(_)) => Problem::new(StatusCode::INTERNAL_SERVER_ERROR),
-                Err(_) => Problem::new(StatusCode::GATEWAY_TIMEOUT),
-            };
-        let _ = refuse.send(Box::new(Event::new("refused", problem.into_json()))).await;
     }
 }

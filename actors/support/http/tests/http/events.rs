@@ -97,6 +97,16 @@ async fn after_a_further_feed_has_failed_the_main_one_goes_on_for_a_while() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_the_main_feed_has_failed_the_further_ones_go_on_for_a_while() {
+    let recent = FeedError::undecodable("7".into(), "secret".into(), true);
+    for why in [recent, FeedError::Failed("secret".into())] {
+        let late = tokio::time::sleep(Duration::from_secs(20)).map(|()| Ok(5)).into_stream();
+        let (text, retry) = read(sse(iter([Number::Err(why)])).and("price", late)).await;
+        assert!(text.contains("event: price\ndata: 5") && retry < 3000, "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_response_ends_after_much_history_but_not_after_many_live_events() {
     for (is_history, bytes, wanted) in [(true, 1, 10_000), (true, 1 << 20, 16), (false, 1, 10_100)]
     {
