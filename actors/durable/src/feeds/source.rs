@@ -103,7 +103,7 @@ impl Source {
     /// The try keeps its permit until its end, also if the readers leave, because the database still works on it.
     pub(super) async fn read(&self, attempt: Attempt) -> Option<Result<Page, FeedError>> {
         let store = self.store.clone();
-        let task = self.runtime.spawn(async move {
+        let read = async move {
             let Attempt { kind, key, query, failures, permit: _permit } = attempt;
             match counted(kind, page(&*store, kind, key, query)).await {
                 Ok(page) => Some(page),
@@ -116,6 +116,14 @@ impl Source {
                     sleep(PAUSES.ceiling(failures.saturating_add(1))).await;
                     None
                 }
+            }
+        };
+        let system = self.system.clone();
+        let task = self.runtime.spawn(async move {
+            tokio::select! {
+                biased;
+                () = system.stopped() => Some(Err(FeedError::Interrupted("the system has stopped".into()))),
+                page = read => page,
             }
         });
         task.await.unwrap_or_else(|why| Some(Err(FeedError::Interrupted(why.to_string()))))
