@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use umbel_testkit::site::{LONG, Site};
 use umbel_testkit::{size, until};
 
-use self::census::{Census, GAUGES};
+use self::census::{Census, GAUGES, READS};
 use crate::guest::{Guest, client};
 use crate::postgres;
 
@@ -28,8 +28,6 @@ const STALLED: usize = 100;
 const HISTORY: usize = 50;
 /// The tasks or descriptors that the nodes may keep after their first use, such as those of their pools. This is less than one for each room.
 const KEPT: i64 = 45;
-/// A part of the statement that reads the events of one actor.
-const FEED_QUERY: &str = "coalesce((SELECT events FROM umbel_shard WHERE kind =";
 
 struct Crowd {
     site: Site,
@@ -132,12 +130,14 @@ impl Crowd {
     }
 
     /// Waits while the nodes renew their leases and look for mail. Returns the reads of feeds in that time.
-    async fn idle(&self, when: &str) -> usize {
+    async fn idle(&self, when: &str) -> i64 {
+        let before = census::take(&self.site).await[READS];
         let (from, began) = (postgres::log(&self.site, 0).len(), Instant::now());
-        let count = |text| postgres::log(&self.site, from).matches(text).count();
-        until(LONG, "the nodes use the database", async || count("LOG:") >= size(60, 600)).await;
-        let (all, reads, time) = (count("LOG:"), count(FEED_QUERY), began.elapsed());
-        println!("idle {when}: {all} statements in {time:.1?}, {reads} of them for feeds");
+        let count = || postgres::log(&self.site, from).matches("LOG:").count();
+        until(LONG, "the nodes use the database", async || count() >= size(60, 600)).await;
+        let (all, time) = (count(), began.elapsed());
+        let reads = census::take(&self.site).await[READS] - before;
+        println!("idle {when}: {all} statements in {time:.1?}, and {reads} reads for feeds");
         reads
     }
 
@@ -190,9 +190,9 @@ impl Crowd {
         self.census_with(readers).await;
         self.chat("without stalled readers").await;
 
-        assert!(postgres::log(&self.site, 0).contains(FEED_QUERY));
+        assert!(full[READS] > 0);
         // On a starved machine, a shard may move, which causes a read.
-        assert!(self.idle("with readers").await == 0 || self.idle("once more").await == 0);
+        until(2 * LONG, "feeds read nothing", async || self.idle("with readers").await == 0).await;
 
         self.reconnect().await;
         self.chat("after the reconnect").await;

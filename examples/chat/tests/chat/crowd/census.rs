@@ -19,6 +19,9 @@ pub(super) const GAUGES: [&str; 5] = [
     "umbel_presence_rooms",
 ];
 
+/// The counter of all reads for feeds, including polls.
+pub(super) const READS: &str = "umbel_durable_feed_reads_total";
+
 pub(super) async fn serve(node: &str) {
     let app = chat::chat().routes(Router::new().route("/census", get(count)));
     let app = app.setting("app.probes", format!("127.0.0.1:830{node}"));
@@ -46,12 +49,12 @@ pub(super) async fn take(site: &Site) -> Census {
         let metrics = site.http.get(format!("http://127.0.0.1:830{node}/metrics"));
         let metrics = metrics.send().await.unwrap().error_for_status().unwrap();
         let metrics = metrics.text().await.unwrap();
-        let gauges = GAUGES.map(|name| {
+        let measured = GAUGES.into_iter().chain([READS]).map(|name| {
             let lines = metrics.lines().filter(|it| it.split([' ', '{']).next() == Some(name));
             let values = lines.map(|it| it.rsplit_once(' ').unwrap().1.parse::<i64>().unwrap());
             (name.to_owned(), values.sum::<i64>())
         });
-        for (name, count) in counts.into_iter().chain(gauges) {
+        for (name, count) in counts.into_iter().chain(measured) {
             *sums.entry(name).or_default() += count;
         }
     }
