@@ -96,8 +96,10 @@ impl Site {
                     }
                     Err(FeedError::Interrupted(_)) => break,
                     other => {
-                        return self
-                            .report(WATCHES_FOLLOW, format_args!("watch {actor} yields {other:?}"));
+                        return self.report(
+                            WATCHES_FOLLOW,
+                            format_args!("watch {actor} yields {other:?}"),
+                        );
                     }
                 }
                 self.stall(chance, 30).await;
@@ -162,7 +164,8 @@ impl Site {
                     Ok(Some(Ok(change))) => change.apply(&mut members),
                     Ok(Some(Err(FeedError::Interrupted(_)))) => break,
                     Ok(other) => {
-                        return self.report(PRESENCE_HEALS, format_args!("a member gets {other:?}"));
+                        return self
+                            .report(PRESENCE_HEALS, format_args!("a member gets {other:?}"));
                     }
                     Err(_) => {}
                 }
