@@ -10,8 +10,7 @@ use futures_util::StreamExt;
 use tokio::time::{Instant, sleep, sleep_until};
 use umbel_actors::live::FeedError;
 
-use super::source::counted;
-use super::tail::stopped;
+use super::source::{counted, stopped};
 use super::{Feeds, Subject, kind_topic};
 use crate::hints::{Hint, Received};
 use crate::inbox::Inbox;

@@ -15,8 +15,8 @@ use umbel_actors::live::{Feed, FeedError, Position, Progress, Recorded, Start};
 
 use super::mark::{Entry, Mark};
 use super::ring::{Next, Through};
-use super::source::{EVENTS_MAX, Page, Query};
-use super::tail::{Anchor, stopped};
+use super::source::{EVENTS_MAX, Page, Query, stopped};
+use super::tail::Anchor;
 use super::{Feeds, Subject, TailGuard};
 use crate::inbox::Inbox;
 use crate::limits::{self, duration, reason};
@@ -73,7 +73,8 @@ impl Feeds {
             }
             other => return Err(FeedError::Failed(format!("events cannot begin at {other:?}"))),
         };
-        let guard = self.join(kind, inbox, Subject::Events(key.clone()));
+        let guard = self.join(kind, inbox, Subject::Events(key));
+        let key = guard.tail.subject.key().clone();
         let anchor = guard.tail.anchor(matches!(begin, Begin::Latest(_)));
         let reader = Box::new(Reader {
             changes: guard.tail.changed.subscribe(),

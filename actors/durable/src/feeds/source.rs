@@ -122,7 +122,7 @@ impl Source {
         let task = self.runtime.spawn(async move {
             tokio::select! {
                 biased;
-                () = system.stopped() => Some(Err(FeedError::Interrupted("the system has stopped".into()))),
+                () = system.stopped() => Some(Err(stopped())),
                 page = read => page,
             }
         });
@@ -132,6 +132,10 @@ impl Source {
     pub(super) fn omits(&self, safeguard: Safeguard) -> bool {
         cfg!(feature = "mutants") && self.store.probe().is_some_and(|it| it.omits(safeguard))
     }
+}
+
+pub(super) fn stopped() -> FeedError {
+    FeedError::Interrupted("the system has stopped".into())
 }
 
 /// Counts a read, and limits its time.

@@ -5,15 +5,16 @@ use std::convert::Infallible;
 use std::mem::take;
 use std::sync::Arc;
 
-use futures_util::StreamExt;
+use futures_util::future::Shared;
+use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot, watch};
 use umbel_actors::live::FeedError;
 
 use super::Subject;
 use super::mark::Mark;
 use super::ring::Ring;
-use super::source::{Attempt, Page, Query, Source};
+use super::source::{Attempt, Page, Query, Source, stopped};
 use crate::hints::{Hint, NewEvents, Received};
 use crate::probe::Safeguard;
 
@@ -54,16 +55,16 @@ struct State {
 
 type PageSender = watch::Sender<Option<Result<Arc<Page>, FeedError>>>;
 
-#[derive(Default)]
 struct Round {
-    mark: watch::Sender<Option<Mark>>,
+    mark: oneshot::Sender<Mark>,
+    anchor: Anchor,
     /// True if the events of a reader depend on the time of the read.
     is_awaited: bool,
 }
 
 /// The end of the events in the first read after the creation of a feed.
 #[derive(Clone)]
-pub(super) struct Anchor(watch::Receiver<Option<Mark>>);
+pub(super) struct Anchor(Shared<oneshot::Receiver<Mark>>);
 
 struct TaskGuard(Arc<Tail>);
 
@@ -75,8 +76,8 @@ impl Drop for TaskGuard {
 
 impl Anchor {
     /// Returns `None` if the tail has failed.
-    pub(super) async fn mark(mut self) -> Option<Mark> {
-        *self.0.wait_for(Option::is_some).await.ok()?
+    pub(super) async fn mark(self) -> Option<Mark> {
+        self.0.await.ok()
     }
 }
 
@@ -134,9 +135,12 @@ impl Tail {
     /// Causes a read for a new reader.
     pub(super) fn anchor(&self, is_awaited: bool) -> Anchor {
         let mut state = self.state.lock();
-        let mut round = state.next.take().unwrap_or_default();
+        let mut round = state.next.take().unwrap_or_else(|| {
+            let (mark, anchor) = oneshot::channel();
+            Round { mark, anchor: Anchor(anchor.shared()), is_awaited: false }
+        });
         round.is_awaited |= is_awaited;
-        let anchor = Anchor(round.mark.subscribe());
+        let anchor = round.anchor.clone();
         state.next = state.failure.is_none().then_some(round);
         self.wants_read.notify_one();
         anchor
@@ -147,7 +151,7 @@ impl Tail {
         let state = self.state.lock();
         let round = state.next.iter().chain(&state.current).find(|it| it.is_awaited)?;
         self.hurry.notify_one();
-        Some(Anchor(round.mark.subscribe()))
+        Some(round.anchor.clone())
     }
 
     /// Returns the result of a read that begins after this call.
@@ -165,12 +169,18 @@ impl Tail {
         page.unwrap_or_else(|| Err(self.failure().unwrap_or_else(stopped)))
     }
 
+    /// Takes a hint in another task than the tail's.
     pub(super) fn take(&self, hint: &Hint) {
+        if self.apply(hint) {
+            self.wants_wake.notify_one();
+        }
+    }
+
+    /// Returns whether the caller has to wake the readers.
+    fn apply(&self, hint: &Hint) -> bool {
         match hint {
             Hint::Events(new) if new.key == *self.subject.key() => {
-                if self.take_events(&mut self.state.lock(), new) {
-                    self.wants_wake.notify_one();
-                }
+                return self.take_events(&mut self.state.lock(), new);
             }
             Hint::Changed => self.invalidate(),
             Hint::Claimed(shards) if shards & (1 << self.shard) != 0 => self.doubt(),
@@ -181,6 +191,7 @@ impl Tail {
             }
             Hint::Events(_) | Hint::Claimed(_) => {}
         }
+        false
     }
 
     /// Notes that each event of the shard up to a number has had its hint.
@@ -229,7 +240,11 @@ impl Tail {
         };
         while let Some(received) = hints.next().await {
             match received {
-                Received::Hint(hint) => self.take(&hint),
+                Received::Hint(hint) => {
+                    if self.apply(&hint) {
+                        self.changed.send_replace(());
+                    }
+                }
                 Received::Gap => {
                     self.doubt();
                     self.state.lock().ring.set_quiet(0);
@@ -264,7 +279,7 @@ impl Tail {
                 Some(Ok(page)) => {
                     let mark = state.ring.read(page);
                     if let Some(round) = state.current.take() {
-                        round.mark.send_replace(Some(mark));
+                        let _ = round.mark.send(mark);
                     }
                 }
                 Some(Err(FeedError::Expired | FeedError::Restored)) => {
@@ -337,8 +352,4 @@ impl State {
         let query = *self.queries.range(..below).next_back().or(self.queries.last_key_value())?.0;
         self.queries.remove_entry(&query)
     }
-}
-
-pub(super) fn stopped() -> FeedError {
-    FeedError::Interrupted("the system has stopped".into())
 }
