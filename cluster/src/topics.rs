@@ -172,6 +172,15 @@ impl Node {
         };
         Ok(ClusterTopic { name: topic, sink })
     }
+
+    /// Returns whether another node subscribes to a topic, without opening it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_remote_subscribers<T: RemoteMessage>(&self, name: &str) -> bool {
+        let interests = &self.context().interests;
+        TopicName::new(name)
+            .is_ok_and(|it| !interests.subscribed_nodes(&it, T::FINGERPRINT).is_empty())
+    }
 }
 
 impl<T: RemoteMessage + Clone> ClusterTopic<T> {

@@ -103,6 +103,7 @@ impl Tail {
         async move { guard.0.serve().await }
     }
 
+    /// The steps of a read are boxed, so that an idle tail is small.
     async fn serve(&self) {
         let why = tokio::select! {
             biased;
@@ -271,9 +272,9 @@ impl Tail {
             while !self.state.lock().needs_read() {
                 self.wants_read.notified().await;
             }
-            let permit = self.source.permit(&self.hurry).await;
+            let permit = Box::pin(self.source.permit(&self.hurry)).await;
             let end = self.state.lock().begin_read();
-            let result = self.read(Query::Newest(end), permit, &mut failures).await;
+            let result = Box::pin(self.read(Query::Newest(end), permit, &mut failures)).await;
             let mut state = self.state.lock();
             match result {
                 Some(Ok(page)) => {
@@ -308,15 +309,15 @@ impl Tail {
             while self.state.lock().queries.is_empty() {
                 self.wants_page.notified().await;
             }
-            let mut permit = self.source.permit(&never).await;
+            let mut permit = Box::pin(self.source.permit(&never)).await;
             let Some((query, readers)) = self.state.lock().take_query(last) else { continue };
             last = query;
             while !readers.is_closed() {
-                if let Some(page) = self.read(query, permit, &mut failures).await {
+                if let Some(page) = Box::pin(self.read(query, permit, &mut failures)).await {
                     readers.send_replace(Some(page.map(Arc::new)));
                     break;
                 }
-                permit = self.source.permit(&never).await;
+                permit = Box::pin(self.source.permit(&never)).await;
             }
         }
     }

@@ -61,10 +61,7 @@ impl Hints {
     }
 
     pub(crate) fn has_subscribers(&self, topic: &str) -> bool {
-        self.owned
-            .node()
-            .topic::<Publication>(topic)
-            .is_ok_and(|it| !it.subscribed_nodes().is_empty())
+        self.owned.node().has_remote_subscribers::<Publication>(topic)
     }
 
     pub(crate) fn publish(&self, topic: &str, hint: Hint) {
@@ -101,11 +98,13 @@ impl Hints {
                 Some((received, (gaps, hints, missing)))
             },
         );
-        // The wait borrows a subscription, so it has its own.
-        let known = unfold(Some((subscribe()?, 0)), |state| async move {
-            let (subscription, waits) = state?;
-            let is_known = subscription.wait_until_known(*KNOWN_WITHIN.get(waits)?).await;
-            Some((Received::Gap, (!is_known).then_some((subscription, waits + 1))))
+        // The wait borrows a subscription, so it has its own. The box frees its memory afterwards.
+        let known = unfold(Some((subscribe()?, 0)), |state| {
+            Box::pin(async move {
+                let (subscription, waits) = state?;
+                let is_known = subscription.wait_until_known(*KNOWN_WITHIN.get(waits)?).await;
+                Some((Received::Gap, (!is_known).then_some((subscription, waits + 1))))
+            })
         });
         Ok(select(received, known).boxed())
     }
