@@ -290,6 +290,19 @@ async fn a_websocket_that_the_server_ends_answers_or_refuses_each_message() {
 }
 
 #[tokio::test]
+async fn a_complete_websocket_waits_for_a_slow_client_until_a_shutdown() {
+    let (server, address, news) = serve(HOUR).await;
+    let mut socket = connect(address, "short").await.unwrap();
+    next(&mut socket).await;
+    until(|| news.open() == 0).await;
+    tokio::time::pause();
+    tokio::time::sleep(TIMEOUT).await;
+    tokio::time::resume();
+    assert_eq!(server.readers(), 1);
+    soon(server.shutdown(HOUR)).await;
+}
+
+#[tokio::test]
 async fn only_the_repetition_of_a_feed_without_positions_begins_with_reset() {
     let (_server, address, _) = serve(HOUR).await;
     let reset = "event: reset\ndata: {\"reason\":\"repeated\"}\nid: -\n\n";

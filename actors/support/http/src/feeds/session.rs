@@ -22,7 +22,7 @@ use crate::problem::Problem;
 /// Maximum time to refuse the messages that are on their way when a socket ends.
 const REFUSE_WITHIN: Duration = Duration::from_millis(500);
 
-/// Maximum time to send the close frame, and to wait for that of the client.
+/// Maximum time to exchange close frames, after a stop or a fault of the client.
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 
 /// The payload of the last ping. Its pong follows all that the client has sent before.
@@ -55,12 +55,16 @@ pub(super) async fn serve(
     let output = Mutex::new(output);
     let mut messages = Messages { input, output: &output, answered: 0, unsent: None };
     let (end, ended) = oneshot::channel();
+    let mut has_sent_all = false;
     let sending = async {
         let _ = end.send(tokio::select! {
             biased;
             () = stop.notified() => close_code::AWAY,
             // If the client has left, the messages that can still be read are handled.
-            Ok(code) = send(&output, feeds, options.stall) => code,
+            Ok(code) = send(&output, feeds, options.stall) => {
+                has_sent_all = code.is_some();
+                code.unwrap_or(close_code::AWAY)
+            }
         });
         pending().await
     };
@@ -70,11 +74,26 @@ pub(super) async fn serve(
         code = sending => code,
     };
     let _ = timeout(REFUSE_WITHIN, messages.refuse_rest()).await;
-    let _ = timeout(CLOSE_WITHIN, messages.close(code)).await;
+    let limit = async {
+        // A message to a closed socket causes a reset, which discards what a slow client has not read.
+        if has_sent_all {
+            let _ = timeout(options.stall, stop.notified()).await;
+        }
+        sleep(CLOSE_WITHIN).await;
+    };
+    tokio::select! {
+        biased;
+        () = messages.close(code) => {}
+        () = limit => {}
+    }
 }
 
-/// Sends events until the feeds end or the client does not read. Returns the close code.
-async fn send(output: &Output, mut feeds: Feeds, stall: Duration) -> Result<u16, axum::Error> {
+/// Sends events until the feeds end. Returns the close code, or `None` if the client does not read.
+async fn send(
+    output: &Output,
+    mut feeds: Feeds,
+    stall: Duration,
+) -> Result<Option<u16>, axum::Error> {
     let mut ping = pin!(sleep(KEEP_ALIVE));
     let mut code = close_code::AWAY;
     let (mut is_flushed, mut has_ended) = (true, false);
@@ -102,10 +121,10 @@ async fn send(output: &Output, mut feeds: Feeds, stall: Duration) -> Result<u16,
                 None => output.flush().await,
             }
         };
-        let Ok(written) = timeout(stall, writing).await else { return Ok(close_code::AWAY) };
+        let Ok(written) = timeout(stall, writing).await else { return Ok(None) };
         written?;
     }
-    Ok(code)
+    Ok(Some(code))
 }
 
 impl Messages<'_> {
