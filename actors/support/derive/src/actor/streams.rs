@@ -134,13 +134,13 @@ pub(super) fn refuse_feed(of: &Type, why: &str) -> Option<TokenStream> {
     names_feed(of).then(|| at(of.span(), check))
 }
 
-/// Returns whether code contains `Feed<`. A `Feed` without a parameter is the program's own type.
+/// Returns whether code contains `Feed<` or `Feed::`. Any other `Feed` is the program's own type.
 pub(super) fn names_feed(code: &dyn ToTokens) -> bool {
     let mut follows_name = false;
     code.to_token_stream().into_iter().any(|token| {
         let is_found = match &token {
             TokenTree::Group(it) => names_feed(&it.stream()),
-            TokenTree::Punct(it) => follows_name && it.as_char() == '<',
+            TokenTree::Punct(it) => follows_name && matches!(it.as_char(), '<' | ':'),
             _ => false,
         };
         follows_name = matches!(&token, TokenTree::Ident(it) if it == "Feed");
