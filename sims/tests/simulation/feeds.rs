@@ -86,11 +86,23 @@ fn a_reader_that_has_stopped_reading_is_no_violation() {
 #[cfg(feature = "app")]
 #[test]
 fn the_feeds_of_applications_have_all_events_under_faults() {
-    async fn start(host: Host) -> Result<umbel::cluster::Node, Failure> {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+    use umbel::live::FeedError;
+
+    async fn start(host: Host, seen: Arc<[AtomicU64; 2]>) -> Result<umbel::cluster::Node, Failure> {
         let app = host.app(umbel::App::builder("rooms").durable::<Room>()).await?;
         assert!(app.store().feed_probe().is_some());
         let room = app.get::<Room>("a");
-        tokio::spawn(room.events(Start::Oldest).count());
+        tokio::spawn(room.events(Start::Oldest).for_each(move |event| {
+            match event {
+                Ok(_) => _ = seen[0].fetch_add(1, Relaxed),
+                Err(FeedError::Interrupted(_)) => {}
+                Err(_) => _ = seen[1].fetch_add(1, Relaxed),
+            }
+            async {}
+        }));
         tokio::spawn(async move {
             while !host.faults_are_over() {
                 let _ = room.say().await;
@@ -99,9 +111,16 @@ fn the_feeds_of_applications_have_all_events_under_faults() {
         });
         Ok(app.node().clone())
     }
+    let seen = Arc::<[AtomicU64; 2]>::default();
+    let nodes = |world: World| {
+        let seen = seen.clone();
+        world.nodes(3, move |host| start(host, seen.clone()))
+    };
     // The reader of a killed process waits for ever, which is no violation.
     let kill = Plan::new().at(4_000, umbel_sims::Fault::Kill { node: 1, down_ms: 500 });
-    let outcome = World::new(0).nodes(3, start).plan(kill).run_once();
+    let outcome = nodes(World::new(0)).plan(kill).run_once();
     assert!(outcome.ok, "{outcome}");
-    umbel_sims::check(|world| world.nodes(3, start).seeds(1));
+    umbel_sims::check(|world| nodes(world).seeds(1));
+    let [events, errors] = seen.each_ref().map(|it| it.load(Relaxed));
+    assert!(events > 0 && errors == 0, "{events} events, {errors} errors");
 }
