@@ -90,7 +90,8 @@ impl<V: DeserializeOwned + Send + Sync + 'static> Presence<V> {
         Feed::of_results(stream::poll_fn(move |cx| reader.poll_change(cx).map(Some)))
     }
 
-    /// Returns the current members of this node and of the linked nodes.
+    /// Returns the current members of this node and of the linked nodes. If this node already uses the room, the
+    /// members of a newly linked node are absent until they arrive.
     ///
     /// # Errors
     /// Returns a [`FeedError`] if a node that is known to use the room has not sent its members within 2 s, if the name

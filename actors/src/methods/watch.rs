@@ -62,7 +62,8 @@ impl<A: Interface, M: Method<A>> Call<'_, A, M> {
     ///
     /// The feed ends with [`FeedError::Interrupted`] if the actor has ended for good, or this system stops. It ends
     /// with [`FeedError::Failed`] for a service or a pool, if the actor begins to read it in its own turn, and if
-    /// the method panics. That panic does not fail the actor.
+    /// the method panics. That panic does not fail the actor. A durable actor's wait for itself is recognized only
+    /// through its turn's handle.
     pub fn watch(self) -> Feed<AnswerOf<A, M>>
     where
         M: Watchable + Clone,
