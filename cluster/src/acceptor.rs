@@ -105,6 +105,7 @@ impl Drop for Accepted<'_> {
 
 async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<Coordinate>) {
     let sensor = incoming.sensor.clone();
+    let began = tokio::time::Instant::now();
     let Connection { mut stream, peer, address, proof } = match incoming.handshake().await {
         Ok(connection) => connection,
         Err(why) => {
@@ -161,7 +162,7 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
                 }
             }
             let path = Path { sensor, origin: Some(address), fallbacks: 0 };
-            let admitted = Admitted { stream, proof, protocol, path };
+            let admitted = Admitted { stream, proof, protocol, path, began };
             let opened = match hello.lane {
                 Lane::Control => Coordinate::ControlOpened(hello, admitted),
                 Lane::Data => Coordinate::DataOpened(hello, admitted),

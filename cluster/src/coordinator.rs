@@ -134,6 +134,8 @@ pub(crate) struct Links {
     sources: Sources,
     /// Timer for the next check of the links.
     check_timer: Option<Timer>,
+    /// The last change of this node's certificate.
+    rotated_at: Option<Instant>,
     /// Tasks that close links gracefully.
     farewells: Vec<AbortOnDropHandle<()>>,
     link_errors: LinkErrorLog,
@@ -177,6 +179,7 @@ impl Actor for Coordinator {
             timer: None,
             sources: Sources::default(),
             check_timer: None,
+            rotated_at: None,
             farewells: Vec::new(),
             link_errors: LinkErrorLog::default(),
             _health: spawn_owned_on(application, run_health_checks(self.context.clone())),

@@ -58,6 +58,8 @@ pub(crate) struct Admitted {
     /// The protocol version of this connection.
     pub(crate) protocol: u16,
     pub(crate) path: Path,
+    /// The start of its handshake.
+    pub(crate) began: Instant,
 }
 
 /// The facts about the network below a connection.
@@ -218,6 +220,7 @@ impl Call<'_> {
     async fn open_with(&self, lane: Lane, options: DialOptions) -> Opened {
         let Self { transport, terms, link, endpoint, expect, held } = self;
         let sensor = options.sensor.clone();
+        let began = Instant::now();
         let Connection { mut stream, peer, address, proof } =
             transport.dial_with(endpoint.as_str(), options).await?;
         sensor.begin(Step::Greeting);
@@ -239,7 +242,7 @@ impl Call<'_> {
                 terms.judge_welcome(&welcome, &peer, *expect).map_err(refused)?;
                 let (protocol, path) = (welcome.protocol, Path { sensor, ..Path::default() });
                 introduce(&mut stream, protocol).await.map_err(invalid)?;
-                Ok((welcome, Admitted { stream, proof, protocol, path }))
+                Ok((welcome, Admitted { stream, proof, protocol, path, began }))
             }
         }
     }

@@ -36,9 +36,9 @@ impl Turn<'_> {
         self.check_certificate(admitted.proof.as_ref()).err().map(untrusted)
     }
 
-    fn lifetime(&self, proof: Option<&Proof>, side: Side) -> Lifetime {
+    fn lifetime(&self, admitted: &Admitted, side: Side) -> Lifetime {
         let context = &self.shell.context;
-        let lasts = self.check_certificate(proof).unwrap_or(Duration::ZERO);
+        let lasts = self.check_certificate(admitted.proof.as_ref()).unwrap_or(Duration::ZERO);
         let chance = context.system.random();
         let mut lifetime =
             Lifetime::new(Instant::now(), context.config.link_age_max, lasts, side, chance);
@@ -46,13 +46,17 @@ impl Turn<'_> {
             // Allow for a replacement that the dialler began in time and that is still on its way.
             lifetime.ends_at += context.config.handshake_deadline;
         }
+        // Such a handshake may have presented the old certificate.
+        if self.links.rotated_at.is_some_and(|it| admitted.began <= it) {
+            lifetime.replace_by(Instant::now() + ROTATION_SPREAD);
+        }
         lifetime
     }
 
     /// Wraps the first connection of a lane. Returns the stream for the lane, and the handle to
     /// replace its connection.
     pub(super) fn connection(&self, admitted: Admitted, side: Side) -> (Renewable, LaneConnection) {
-        let lifetime = self.lifetime(admitted.proof.as_ref(), side);
+        let lifetime = self.lifetime(&admitted, side);
         LaneConnection::new(admitted, lifetime)
     }
 
@@ -123,6 +127,7 @@ impl Turn<'_> {
     pub(super) fn rotated(&mut self, is_other: bool) {
         if is_other {
             let now = Instant::now();
+            self.links.rotated_at = Some(now);
             for connection in
                 self.links.up.values_mut().flat_map(|link| link.connections.values_mut())
             {
@@ -160,7 +165,7 @@ impl Turn<'_> {
     /// Handles the result of dialling a replacement.
     pub(super) fn renewed(&mut self, id: LinkId, lane: Lane, result: Result<Admitted, DialError>) {
         let result = result.map(|admitted| {
-            let lifetime = self.lifetime(admitted.proof.as_ref(), Side::Dialler);
+            let lifetime = self.lifetime(&admitted, Side::Dialler);
             (admitted, lifetime)
         });
         let Some(link) = self.links.up.get_mut(&id) else { return };
@@ -216,7 +221,7 @@ impl Turn<'_> {
     /// Switches a lane to the connection that its peer has opened as a replacement.
     pub(super) fn renewal_opened(&mut self, hello: &Hello, admitted: Admitted) {
         let (trust_error, lifetime) =
-            (self.trust_error(&admitted), self.lifetime(admitted.proof.as_ref(), Side::Acceptor));
+            (self.trust_error(&admitted), self.lifetime(&admitted, Side::Acceptor));
         if let Some(why) = trust_error {
             return self.step(PeersInput::LinkDown { link: hello.link, why });
         }

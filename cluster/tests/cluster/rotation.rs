@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tempfile::TempDir;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 use umbel_actors::Reply;
 use umbel_cluster::{
     Authority, CertificateView, CertsError, Credentials, IssueOptions, ListDates, MemoryNetwork,
@@ -176,6 +178,28 @@ async fn rotating_certificates_under_traffic_loses_no_message() {
     traffic.end(&counter).await;
     assert_eq!(link(&b, &a).await, first, "the link survives its certificates");
     assert_eq!((a.refusals().len(), b.refusals().len()), (0, 0), "{:?}", b.refusals());
+}
+
+#[tokio::test]
+async fn a_connection_whose_handshake_spans_a_rotation_is_replaced() {
+    let shop = authority();
+    let a = start(issue(&shop, "a"), &[], patient()).await;
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let b = Node::builder().credentials(issue(&shop, "b")).listen("127.0.0.1:0").config(patient());
+    let b = b.join([relay.local_addr().unwrap().to_string()]).start().await.unwrap();
+    let (mut from, _) = relay.accept().await.unwrap();
+    from.peek(&mut [0]).await.unwrap();
+    b.rotate(issue(&shop, "b")).await.unwrap();
+
+    let target = a.address().unwrap().to_string();
+    tokio::spawn(async move {
+        loop {
+            let mut to = TcpStream::connect(&target).await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut from, &mut to).await });
+            from = relay.accept().await.unwrap().0;
+        }
+    });
+    until("the first connection is replaced", async || b.renewals() > 0).await;
 }
 
 #[tokio::test]
