@@ -46,6 +46,7 @@ mod health;
 mod hints;
 mod home;
 mod host;
+mod hot;
 mod ids;
 mod inbox;
 mod inspection;

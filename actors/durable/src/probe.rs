@@ -128,4 +128,6 @@ pub enum Safeguard {
     ChecksHint,
     /// A feed reads the store again after a claim or a lost hint.
     RereadsEvents,
+    /// A turn gets a decoded state only if it begins with the text of that state.
+    ChecksText,
 }

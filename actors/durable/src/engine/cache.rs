@@ -5,6 +5,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use super::actor::Known;
+use crate::hot::HotStates;
 use crate::store::State;
 
 /// The memory of an entry beside its key and its text.
@@ -16,6 +17,8 @@ pub(super) struct Cache {
     old: Generation,
     young_bytes: usize,
     bytes_max: usize,
+    /// The decoded states, which displace no text. The engine only passes them to the turns.
+    pub(super) hot: Arc<HotStates>,
 }
 
 /// States, each with the tenure of its shard in which it is valid.
@@ -23,7 +26,8 @@ type Generation = HashMap<Arc<str>, (u64, Option<State>)>;
 
 impl Cache {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { young: Generation::new(), old: Generation::new(), young_bytes: 0, bytes_max }
+        let hot = Arc::new(HotStates::new(bytes_max / 2));
+        Self { young: Generation::new(), old: Generation::new(), young_bytes: 0, bytes_max, hot }
     }
 
     /// Removes a state, and returns it if it belongs to this tenure.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Engine;
 use super::actor::{Actor, Job};
 use super::suspects::unfinished;
+use crate::hot::HotStates;
 use crate::isolation::ALONE;
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
@@ -38,6 +39,9 @@ pub(crate) struct Start {
     pub(crate) turn: u64,
     pub(crate) key: Arc<str>,
     pub(crate) state: Option<State>,
+    pub(crate) hot: Arc<HotStates>,
+    /// False only for a planted bug.
+    pub(crate) checks_text: bool,
     pub(crate) message: Arc<str>,
     /// The caller's id.
     pub(crate) id: Option<Arc<str>>,
@@ -164,6 +168,8 @@ impl Engine {
             turn,
             key: job.key().clone(),
             state: self.activate(job.key()).state.clone().flatten(),
+            hot: self.cache.hot.clone(),
+            checks_text: !self.omits(Safeguard::ChecksText),
             message,
             id: job.id().cloned(),
             token,
