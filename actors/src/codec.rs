@@ -23,6 +23,7 @@
 //! [`encode`] applies the same limits. So a message that the receiver would reject is an error for
 //! the sender, which can react to it.
 
+mod bytes;
 mod choice;
 mod containers;
 mod decoder;

@@ -1,11 +1,11 @@
 use serde::de::{Deserialize, Deserializer, Error as _, Visitor};
 
-use super::DecodeError;
 use super::containers::{Elements, Entries, Variant};
 use super::fault::Fault;
 use super::input::Input;
 use super::level::Level;
 use super::token::{Token, tag};
+use super::{DecodeError, bytes};
 
 /// The serde deserializer at one level of nesting.
 ///
@@ -253,6 +253,12 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
 
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault<DecodeError>> {
+        if bytes::is_visitor::<V>() && !self.level.has_names() {
+            let input = self.descend()?.input;
+            let bytes = input.read_bytes()?;
+            input.reserve(bytes.len());
+            return visitor.visit_seq(bytes::Bytes(bytes));
+        }
         visitor.visit_seq(self.elements()?)
     }
 

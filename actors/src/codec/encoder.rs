@@ -1,14 +1,14 @@
 use std::any::type_name;
 
 use serde::Serialize;
-use serde::ser::{Error as _, Serializer};
+use serde::ser::{Error as _, SerializeSeq, Serializer};
 
-use super::EncodeError;
 use super::fault::Fault;
 use super::level::Level;
 use super::output::Output;
 use super::parts::Parts;
 use super::token::tag;
+use super::{EncodeError, bytes};
 
 /// The serde serializer at one level of nesting. Levels are counted in the same way as by the
 /// receiver's decoder.
@@ -209,6 +209,23 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
     #[inline]
     fn serialize_seq(self, len: Option<usize>) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
         self.counted(tag::SEQUENCE, len)
+    }
+
+    #[inline]
+    fn collect_seq<I>(self, items: I) -> Result<(), Fault<EncodeError>>
+    where
+        I: IntoIterator<Item: Serialize>,
+    {
+        let mut items = items.into_iter();
+        let (len, len_max) = items.size_hint();
+        let are_bytes = bytes::is_byte::<I::Item>() && !self.level.has_names();
+        let mut parts = self.serialize_seq(len_max.filter(|max| *max == len))?;
+        if are_bytes {
+            parts.bytes(items.map(bytes::value))?;
+        } else {
+            items.try_for_each(|item| parts.serialize_element(&item))?;
+        }
+        parts.end()
     }
 
     #[inline]

@@ -107,11 +107,15 @@ impl<'o> Output<'o> {
         let mut bytes = [0; 9];
         let used = bincode::encode_into_slice(len as u64, &mut bytes, bincode::config::standard())
             .expect("a length has at most nine bytes");
-        if used - 1 > self.len_max - self.into.len() {
-            return Err(self.too_large());
-        }
+        self.check_room(used - 1)?;
         self.into.splice(start - 1..start, bytes[..used].iter().copied());
         Ok(())
+    }
+
+    /// Fails unless the message may have `len` more bytes.
+    #[inline]
+    pub(super) fn check_room(&self, len: usize) -> Result<(), Fault<EncodeError>> {
+        if len > self.len_max - self.into.len() { Err(self.too_large()) } else { Ok(()) }
     }
 
     #[cold]

@@ -78,6 +78,22 @@ impl<'a, 'o> Parts<'a, 'o> {
         Ok(())
     }
 
+    /// Writes all elements of a sequence of bytes, by position.
+    #[inline]
+    pub(super) fn bytes(
+        &mut self,
+        bytes: impl Iterator<Item = u8>,
+    ) -> Result<(), Fault<EncodeError>> {
+        let output = &mut *self.encoder.output;
+        output.check_room(self.announced)?;
+        let before = output.written();
+        // One more byte shows that the iterator has announced too few.
+        output.into.extend(bytes.take(self.announced + 1));
+        self.len = output.written() - before;
+        output.into.truncate(before + self.announced);
+        Ok(())
+    }
+
     #[inline]
     fn end_announced(self) -> Result<(), Fault<EncodeError>> {
         if self.len != self.announced && !self.encoder.level.has_names() {

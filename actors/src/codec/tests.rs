@@ -1,4 +1,5 @@
 mod asymmetric;
+mod byte_vectors;
 mod golden;
 mod hostile;
 mod names;
