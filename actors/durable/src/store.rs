@@ -110,6 +110,14 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns the calls that the holder of a kind may have in progress together. The default is [`Overlap::None`].
+    ///
+    /// A holder asks at each step, so this must be quick. The result may change, for example while connections are
+    /// scarce. A store that wraps another one should pass that one's result on.
+    fn overlap(&self) -> Overlap {
+        Overlap::None
+    }
+
     /// Returns the ids in a lookup that belong to mail whose `due` is 0.
     #[doc(hidden)]
     fn waiting<'a>(&'a self, lookup: &'a Lookup) -> Stored<'a, Vec<i64>> {
@@ -143,6 +151,20 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     fn feed_probe(&self) -> Option<Arc<dyn FeedProbe>> {
         None
     }
+}
+
+/// The calls of a [`Store`] that the holder of one kind may have in progress together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Overlap {
+    /// The holder makes one claim, read or commit at a time.
+    #[default]
+    None,
+    /// One read without mail may run beside the other calls, also beside a commit of the same shards.
+    Reads,
+    /// In addition, up to four commits may run together, or three and a read of mail. These have no shard in common,
+    /// but a commit can insert mail for any shard.
+    Commits,
 }
 
 /// The processes that hold the shards of a store.
