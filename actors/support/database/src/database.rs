@@ -277,6 +277,16 @@ impl Database {
         Ok((loan, Some([self.permit(&self.file_permits).await?, permit])))
     }
 
+    /// Waits for a connection and for the permits to write to SQLite, in the order of [`begin`](Self::begin).
+    #[doc(hidden)]
+    pub async fn with_write_permits<C>(
+        &self,
+        connection: impl Future<Output = Result<C, AcquireError>>,
+    ) -> Result<(C, [OwnedSemaphorePermit; 2]), AcquireError> {
+        let permit = self.permit(&self.write_permits).await?;
+        Ok((connection.await?, [self.permit(&self.file_permits).await?, permit]))
+    }
+
     pub(crate) async fn lend(&self) -> Result<Loan, AcquireError> {
         Ok(Loan::new(self.acquire().await?, self.kind()))
     }

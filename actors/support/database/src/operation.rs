@@ -39,7 +39,8 @@ pub enum OperationError {
 
 impl OperationError {
     /// Classifies the error of a request that commits by itself.
-    fn of_commit(why: sqlx::Error) -> Self {
+    #[doc(hidden)]
+    pub fn of_commit(why: sqlx::Error) -> Self {
         if driver_error::is_refusal(&why) { Self::Failed(why) } else { Self::Unknown(why) }
     }
 }
