@@ -3,8 +3,9 @@
 use std::any::TypeId;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use umbel_actors::{Address, RemoteMessage};
 use umbel_grants::{Key, Kind, Signature};
 
@@ -14,6 +15,9 @@ use crate::holding::Runner;
 use crate::ownership::{Ownership, checked};
 use crate::placed::{ActorRunner, Ownable};
 use crate::{offers, signature};
+
+/// The time for which a declaration outlasts the lack of a leader.
+const DECLARE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Entities with their options, or a singleton with its constructor. Calls for one name must not overlap.
 pub struct Declaration {
@@ -79,19 +83,31 @@ impl Declaration {
         if is_declared && is_confirmed {
             return Ok(());
         }
-        let signature = self.signature.clone();
-        match &self.code {
-            Code::Singleton(runner) => owned.add(kind.clone(), runner.clone(), signature).await?,
+        let runner = match &self.code {
+            Code::Singleton(runner) => runner.clone(),
             Code::Entities(revision) => {
                 // The entities that a withdrawal has not moved yet keep their states.
                 let runner = running.unwrap_or_else(|| revision.runner());
                 if !is_declared {
                     revision.apply(runner.clone(), &owned.shared);
                 }
-                owned.add_entities(kind.name(), revision.shards(), runner, signature).await?
+                runner
             }
         };
-        Ok(())
+        let began = Instant::now();
+        loop {
+            let (runner, signature) = (runner.clone(), self.signature.clone());
+            let added = match &self.code {
+                Code::Singleton(_) => owned.add(kind.clone(), runner, signature).await,
+                Code::Entities(revision) => {
+                    owned.add_entities(kind.name(), revision.shards(), runner, signature).await
+                }
+            };
+            if !matches!(added, Err(OwnershipError::Unknown)) || !lease_returns(owned, began).await
+            {
+                return added.map(drop);
+            }
+        }
     }
 
     /// Replaces the declaration that the node offers. Entities keep their states, and a singleton on this node restarts.
@@ -162,6 +178,16 @@ impl Declaration {
 impl fmt::Debug for Declaration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Declaration").field(&self.kind).finish()
+    }
+}
+
+/// Waits until the node has a lease. Returns `false` if it stops, or a minute after a declaration `began`.
+pub async fn lease_returns(owned: &Ownership, began: Instant) -> bool {
+    let until = began + DECLARE_WITHIN;
+    tokio::select! {
+        biased;
+        () = owned.node().system().stopped() => false,
+        _ = timeout_at(until, owned.shared.until(|state| state.lease())) => Instant::now() < until,
     }
 }
 

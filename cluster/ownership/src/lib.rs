@@ -84,7 +84,7 @@ pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, Vot
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::declaration::{Declaration, find_singleton, withdraw_entities};
+    pub use crate::declaration::{Declaration, find_singleton, lease_returns, withdraw_entities};
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;
     pub use crate::holding::database::{DATABASE, Marks};

@@ -15,8 +15,8 @@ use umbel_durable::__private::{Cluster, Hint, HintTopics, Inbox, Outcome, Receiv
 use umbel_durable::store::{Deployment, SHARDS, shard_of};
 use umbel_durable::{DurableError, Failover, Home, StartError, Store};
 use umbel_ownership::__private::{
-    DATABASE, MovingHolder, fail_early, held_shards, holder_replaced, require_database, set_jobs,
-    withdraw_entities,
+    DATABASE, MovingHolder, fail_early, held_shards, holder_replaced, lease_returns,
+    require_database, set_jobs, withdraw_entities,
 };
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
@@ -199,7 +199,15 @@ impl Cluster for Nodes {
                 &name(kind),
                 Box::new(StoreMarks { store, kind, failover }),
             );
-            match self.declare(kind, &inbox).await {
+            let began = Instant::now();
+            let mut declared = self.declare(kind, &inbox).await;
+            while matches!(declared, Err(OwnershipError::Unknown))
+                && !self.owned.has_lease()
+                && lease_returns(&self.owned, began).await
+            {
+                declared = self.declare(kind, &inbox).await;
+            }
+            match declared {
                 Ok(()) => Ok(()),
                 // An outage of the database does not fail a start.
                 Err(OwnershipError::Unknown) if self.owned.has_lease() => {

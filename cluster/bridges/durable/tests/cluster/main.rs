@@ -9,4 +9,5 @@ mod feeds;
 mod log;
 mod nodes;
 mod outages;
+mod starts;
 mod switch;
