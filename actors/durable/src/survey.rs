@@ -74,9 +74,10 @@ async fn pauses(
     let mut kinds: BTreeSet<&str> = shared.kinds().into_iter().collect();
     kinds.extend(backlogs.iter().map(|it| it.kind.as_str()));
     let mut pauses = Vec::new();
+    let kinds = queues.with_pauses(kinds.into_iter().map(String::from).collect()).await?;
     for kind in kinds.into_iter().take(KINDS_MAX) {
-        let keys = queues.paused(kind, None, PAUSES_MAX).await?;
-        pauses.extend(keys.into_iter().map(|key| (kind.to_owned(), key)));
+        let keys = queues.paused(&kind, None, PAUSES_MAX).await?;
+        pauses.extend(keys.into_iter().map(|key| (kind.clone(), key)));
     }
     Ok(pauses)
 }

@@ -24,6 +24,11 @@ const RESUME: Sql = Sql::Change(
 );
 const PAUSED: &str =
     "SELECT '', key FROM umbel_pause WHERE kind = $1 AND key >= $2 ORDER BY key LIMIT $3";
+const WITH_PAUSES: Sql = Sql::Query(
+    "SELECT '', w FROM json_array_elements_text($1::json) w,
+        LATERAL (SELECT FROM umbel_pause WHERE kind = w ORDER BY key LIMIT 1) p",
+    "SELECT '', w.value FROM json_each($1) w WHERE EXISTS (SELECT 1 FROM umbel_pause WHERE kind = w.value)",
+);
 const IS_PAUSED: &str = "SELECT '' FROM umbel_pause WHERE kind = $1 AND key = $2";
 const MAIL_OF: Sql = Sql::Query(
     "SELECT * FROM umbel_mail_of_1($1, $2::int, $3, $4, $5)",
@@ -111,6 +116,10 @@ impl Queues for SqlStore {
         let first = after.map_or_else(String::new, |it| format!("{it}\u{1}"));
         let arguments = vec![kind.into(), Argument::Text(first), limit.into()];
         self.list(Sql::Query(PAUSED, PAUSED), arguments, |row| Ok(row.value().into()))
+    }
+
+    fn with_pauses(&self, kinds: Vec<String>) -> Stored<'_, Vec<String>> {
+        self.list(WITH_PAUSES, vec![Argument::list(kinds)], |row| Ok(row.value().into()))
     }
 
     fn is_paused<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, bool> {

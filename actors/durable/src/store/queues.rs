@@ -37,6 +37,11 @@ pub trait Queues: Send + Sync {
         limit: usize,
     ) -> Stored<'a, Vec<Arc<str>>>;
 
+    /// Returns those of some kinds that may have a pause. It spares a call of [`paused`](Self::paused) for each other one.
+    fn with_pauses(&self, kinds: Vec<String>) -> Stored<'_, Vec<String>> {
+        Box::pin(async { Ok(kinds) })
+    }
+
     /// Returns whether a key, or [`ALL_KEYS`], has a pause of its own.
     fn is_paused<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, bool>;
 

@@ -45,6 +45,8 @@ pub(crate) struct Faults {
     pub(crate) commits: Vec<usize>,
     /// The number of the listings of mail.
     pub(crate) listings: usize,
+    /// The number of the listings of paused keys.
+    pub(crate) pause_listings: usize,
 }
 
 impl Bench {
@@ -219,7 +221,13 @@ impl Queues for Bench {
         after: Option<&'a str>,
         limit: usize,
     ) -> Stored<'a, Vec<Arc<str>>> {
+        self.faults.lock().pause_listings += 1;
         self.call(move || self.memory.paused(kind, after, limit))
+    }
+
+    fn with_pauses(&self, mut kinds: Vec<String>) -> Stored<'_, Vec<String>> {
+        kinds.retain(|kind| !self.memory.tables().paused(kind, None, 1).is_empty());
+        Box::pin(async { Ok(kinds) })
     }
 
     fn is_paused<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, bool> {

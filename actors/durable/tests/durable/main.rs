@@ -15,6 +15,7 @@ mod owners;
 mod reading;
 mod reminders;
 mod script;
+mod surveys;
 mod times;
 mod turns;
 mod values;

@@ -262,3 +262,14 @@ async fn a_dead_letter_that_is_retried_in_place_keeps_its_time(site: &Site) {
     }
     assert_eq!(Vec::from_iter(mail(store).await.into_iter().map(|it| it.mail)), letters);
 }
+
+on!(sqlite, postgres, pgbouncer: one_call_finds_the_kinds_that_have_pauses);
+async fn one_call_finds_the_kinds_that_have_pauses(site: &Site) {
+    let store = site.open().await;
+    let queues = store.queues().unwrap();
+    for (kind, key) in [("a", "1"), ("a", "2"), ("c'", ALL_KEYS), ("d", "1")] {
+        queues.pause(kind, key).await.unwrap();
+    }
+    let kinds = ["a", "b", "c'"].map(String::from);
+    assert_eq!(queues.with_pauses(kinds.into()).await.unwrap(), ["a", "c'"]);
+}
