@@ -1,6 +1,7 @@
 //! The periodic survey of the store, and the gauges that follow from it.
 
 mod lag;
+mod misplaced;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::__private::inspect::durable::Reading;
 use umbel_actors::System;
 
+use self::misplaced::{Misplaced, readings};
 use crate::health::Health;
 use crate::limits::millis;
 use crate::shared::Shared;
@@ -43,18 +45,23 @@ pub(crate) fn start(shared: &Arc<Shared>) {
 async fn run(system: System, health: Arc<Health>, shared: Weak<Shared>) {
     let surveys = async {
         let (mut pause, mut exported) = (FIRST_AFTER, Gauges::new());
+        let mut misplaced = Misplaced::default();
         loop {
             let _ = timeout(pause, health.changed.notified()).await;
             let Some(shared) = shared.upgrade().filter(|_| !system.is_stopping()) else { return };
             let (began, wall) = (Instant::now(), millis(system.clock().now()));
             let store = &*shared.store;
             let survey = async {
-                let backlogs = store.survey(wall).await?;
+                let mut backlogs = store.survey(wall).await?;
+                misplaced.rename(&shared, &mut backlogs, wall).await?;
                 let pauses = pauses(&shared, &backlogs).await?;
                 Ok((backlogs, lag::measure(store, wall).await?, pauses))
             };
             let result = bounded(READ_WITHIN, Box::pin(survey)).await;
             health.conditions.lock().surveyed(began, wall, result.map_err(|it| it.to_string()));
+            // All stores of a process share this gauge.
+            let outage_ms = readings(&system).iter().map(|it| it.outage_ms).max().unwrap_or(0);
+            gauge!("umbel_durable_outage_seconds").set(outage_ms as f64 / 1e3);
             (pause, exported) = (INTERVAL, export(&read(&shared), &exported));
         }
     };
@@ -97,7 +104,6 @@ fn read(shared: &Shared) -> Reading {
 
 /// Sets the gauges, and returns them. Those of a kind or a projection that has vanished become zero.
 fn export(reading: &Reading, before: &Gauges) -> Gauges {
-    gauge!("umbel_durable_outage_seconds").set(reading.outage_ms as f64 / 1e3);
     let mut gauges = Gauges::new();
     for kind in &reading.kinds {
         let of_kind = ("kind", kind.name.clone());

@@ -61,6 +61,10 @@ impl Marks for OnApplication<dyn Marks> {
         self.database.is_revocable()
     }
 
+    fn address(&self) -> usize {
+        self.database.address()
+    }
+
     fn write(&self, mark: i64) -> Call<'_, ()> {
         self.call(|marks| Box::pin(async move { marks.write(mark).await }))
     }

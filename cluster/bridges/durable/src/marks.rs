@@ -12,6 +12,7 @@ use crate::log::error;
 /// The kind whose stamps are the marks. No durable actor can have it.
 const KIND: &str = "$umbel/marks/1";
 
+#[derive(Clone)]
 pub(crate) struct StoreMarks {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) kind: &'static str,
@@ -34,6 +35,10 @@ impl Marks for StoreMarks {
 
     fn is_revocable(&self) -> bool {
         self.failover == Failover::OnEvidence
+    }
+
+    fn address(&self) -> usize {
+        Arc::as_ptr(&self.store).addr()
     }
 
     fn is_used(&self) -> BoxFuture<'_, Result<bool, LogError>> {

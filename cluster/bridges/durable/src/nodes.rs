@@ -15,8 +15,8 @@ use umbel_durable::__private::{Cluster, Hint, HintTopics, Inbox, Outcome, Receiv
 use umbel_durable::store::{Deployment, SHARDS, shard_of};
 use umbel_durable::{DurableError, Failover, Home, StartError, Store};
 use umbel_ownership::__private::{
-    DATABASE, MovingHolder, fail_early, held_shards, holder_replaced, lease_returns,
-    require_database, set_jobs, withdraw_entities,
+    DATABASE, MovingHolder, compare_database, fail_early, held_shards, holder_replaced,
+    lease_returns, require_database, set_jobs, withdraw_entities,
 };
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
@@ -68,6 +68,8 @@ struct Known {
     searched: BTreeMap<&'static str, Instant>,
     /// The kinds whose declaration has begun, and has not accepted this node's database.
     undeclared: BTreeSet<&'static str>,
+    /// The kinds that the cluster has accepted on this store.
+    hosted: BTreeSet<&'static str>,
     /// The tasks that repeat a declaration.
     repeating: BTreeMap<&'static str, JoinHandle<()>>,
     comparisons: BTreeMap<&'static str, Arc<Comparison>>,
@@ -91,9 +93,36 @@ impl Home<OnCluster> for Ownership {
 impl Nodes {
     /// Returns the verdict on this node's store for a kind, or else that for any other kind.
     fn differs(&self, kind: &str) -> bool {
-        let all = &self.known.lock().comparisons;
-        let own = all.get(kind).and_then(|it| it.differs());
-        own.unwrap_or_else(|| all.values().any(|it| it.differs() == Some(true)))
+        let Known { comparisons, hosted, .. } = &*self.known.lock();
+        let own = comparisons.get(kind).and_then(|it| it.differs());
+        // A kind in a second database proves nothing about one that runs on this store.
+        let mut others =
+            comparisons.iter().filter(|(it, _)| !hosted.contains(kind) || hosted.contains(*it));
+        own.unwrap_or_else(|| others.any(|(_, it)| it.differs() == Some(true)))
+    }
+
+    fn comparison(&self, kind: &'static str, store: Arc<dyn Store>) -> Arc<Comparison> {
+        let start = || {
+            let new = Arc::new(Comparison::new(self.owned.clone(), store, kind, name(kind)));
+            let system = self.owned.node().system().clone();
+            self.runtime.spawn(comparison::repeat(Arc::downgrade(&new), system));
+            new
+        };
+        self.known.lock().comparisons.entry(kind).or_insert_with(start).clone()
+    }
+
+    /// Fails if this node has first declared a kind with another database, which would get all its calls.
+    async fn check_declared(&self, marks: StoreMarks) -> Result<(), StartError> {
+        let kind = marks.kind;
+        if compare_database(&self.owned, &name(kind), SHARDS as u16, Box::new(marks)).await
+            == Some(false)
+        {
+            self.known.lock().hosted.remove(kind);
+            return Err(StartError::Store(format!(
+                "cannot run the durable actors `{kind}`: they already run on another database; a cluster has one database for each kind"
+            )));
+        }
+        Ok(())
     }
 
     async fn find(&self, kind: &'static str) -> Result<Entities<Shard>, String> {
@@ -121,6 +150,7 @@ impl Nodes {
             self.known.lock().undeclared.remove(kind);
         }
         let shards = shards?;
+        self.known.lock().hosted.insert(kind);
         self.known.lock().kinds.insert(kind, shards);
         Ok(())
     }
@@ -194,11 +224,8 @@ impl Cluster for Nodes {
     ) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(async move {
             self.hints.announce();
-            require_database(
-                &self.owned,
-                &name(kind),
-                Box::new(StoreMarks { store, kind, failover }),
-            );
+            let marks = StoreMarks { store, kind, failover };
+            require_database(&self.owned, &name(kind), Box::new(marks.clone()));
             let began = Instant::now();
             let mut declared = self.declare(kind, &inbox).await;
             while matches!(declared, Err(OwnershipError::Unknown))
@@ -208,7 +235,7 @@ impl Cluster for Nodes {
                 declared = self.declare(kind, &inbox).await;
             }
             match declared {
-                Ok(()) => Ok(()),
+                Ok(()) => self.check_declared(marks).await,
                 // An outage of the database does not fail a start.
                 Err(OwnershipError::Unknown) if self.owned.has_lease() => {
                     let task = tokio::spawn(self.clone().declare_later(kind, inbox));
@@ -234,6 +261,7 @@ impl Cluster for Nodes {
                 let _ = task.await;
             }
             self.known.lock().undeclared.remove(kind);
+            self.known.lock().hosted.remove(kind);
             withdraw_entities(&self.owned, &name(kind), SHARDS as u16, until).await
         })
     }
@@ -244,12 +272,23 @@ impl Cluster for Nodes {
     }
 
     fn compare_store(&self, kind: &'static str, store: Arc<dyn Store>) {
-        self.known.lock().comparisons.entry(kind).or_insert_with(|| {
-            let new = Arc::new(Comparison::new(self.owned.clone(), store, kind, name(kind)));
-            let system = self.owned.node().system().clone();
-            self.runtime.spawn(comparison::repeat(Arc::downgrade(&new), system));
-            new
-        });
+        self.comparison(kind, store);
+    }
+
+    fn runs_elsewhere(
+        &self,
+        kind: &'static str,
+        store: Arc<dyn Store>,
+        within: Duration,
+    ) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            if self.known.lock().hosted.contains(kind) {
+                return false;
+            }
+            let comparison = self.comparison(kind, store);
+            comparison.first_round(within).await;
+            comparison.differs() == Some(true)
+        })
     }
 
     fn has_other_store<'a>(&'a self, kind: &'a str, within: Duration) -> BoxFuture<'a, bool> {

@@ -57,6 +57,9 @@ pub trait Marks: Send + Sync + 'static {
 
     /// Returns whether the database alone makes a former holder harmless, so that the shards need no lease.
     fn is_revocable(&self) -> bool;
+
+    /// Returns the address of the database's handle. Marks with the same address need no comparison.
+    fn address(&self) -> usize;
 }
 
 /// The database of a type of entities, and this node's progress with its check.
@@ -244,7 +247,7 @@ pub(crate) async fn compare(shared: &Shared, kind: &Kind, marks: Box<dyn Marks>)
         if declared.refusal.lock().is_some() {
             return Some(false);
         }
-        if declared.own.lock().has_run {
+        if declared.own.lock().has_run && declared.marks.address() == marks.address() {
             return Some(true);
         }
     }
@@ -260,8 +263,11 @@ pub(crate) async fn compare(shared: &Shared, kind: &Kind, marks: Box<dyn Marks>)
     in_time(database.marks.has(mark)).await.ok()??.then_some(false)
 }
 
-/// Returns whether an admitted node has a mark, or else any node that has run the kind.
+/// Returns whether a node that has run the kind has a mark. This node goes first, and then an admitted one.
 async fn hosts_have(shared: &Shared, kind: &Kind, mark: i64) -> Option<bool> {
+    if let Some(declared) = shared.database(kind).filter(|it| it.own.lock().has_run) {
+        return declared.report(mark).await.has_mark;
+    }
     let reports = consult(shared, kind, mark).await.into_iter().filter_map(|(_, it)| it);
     reports.filter(|it| it.has_run).max_by_key(|it| (it.decides(), it.has_mark))?.has_mark
 }

@@ -10,4 +10,5 @@ mod log;
 mod nodes;
 mod outages;
 mod starts;
+mod stores;
 mod switch;
