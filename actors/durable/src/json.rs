@@ -3,13 +3,13 @@
 mod aliases;
 mod buffering;
 mod difference;
+mod layout;
 mod merge;
 mod tree;
 mod unread;
 mod wide;
 
 use std::borrow::Cow;
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -20,12 +20,14 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use umbel_actors::__private::lossless::{Issue, Issues, Null};
 use umbel_actors::__private::rendezvous::{mixed, place};
-use umbel_actors::supervision::__private::contained;
+use umbel_actors::supervision::__private::contained::{self, Contained};
 
 pub(crate) use self::buffering::unmarked;
 use self::buffering::{Watched, is_marked, marked_if};
+use self::layout::Layout;
 use self::unread::{Comparison, Copier};
 pub(crate) use self::wide::edit_as_value;
+use crate::hot::Hot;
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
 
 /// The decoder cannot distinguish a field that is only written from one of another version.
@@ -35,6 +37,16 @@ const ADVICE: &str = "if it has serde's `skip_deserializing`, use `skip` instead
 #[derive(Default)]
 pub(crate) struct Unknown(BTreeMap<String, Box<RawValue>>);
 
+/// A decoded state.
+pub(crate) struct Decoded<T> {
+    pub(crate) value: T,
+    pub(crate) unknown: Unknown,
+    /// An estimate of its memory.
+    bytes: usize,
+    /// True if the value seems to depend only on its text, also after a method with `&self`.
+    pub(crate) is_plain: bool,
+}
+
 /// The fields that a decoder has skipped.
 #[derive(Default)]
 struct Ignored {
@@ -42,8 +54,8 @@ struct Ignored {
     top: BTreeSet<String>,
     /// The path of the last other one.
     deep: Option<String>,
-    /// True if serde may have dropped others from its buffer.
-    is_buffered: bool,
+    /// If the value is buffered, serde may have dropped others.
+    layout: Layout,
 }
 
 /// Encodes a state, a message, an answer or an event, without reading it back.
@@ -82,7 +94,8 @@ fn storable(what: &str, text: serde_json::Result<String>) -> Result<Arc<str>, St
     // One such row would break PostgreSQL's operator `->>` for all queries of its table.
     let is_escape =
         |at: usize| text[..at].bytes().rev().take_while(|it| *it == b'\\').count() % 2 == 0;
-    if text.match_indices("\\u0000").any(|(at, _)| is_escape(at)) {
+    // `contains` is several times faster than the search for positions.
+    if text.contains("\\u0000") && text.match_indices("\\u0000").any(|(at, _)| is_escape(at)) {
         return Err(format!("the {what} contains the character NUL, which cannot be stored"));
     }
     // The decoder gives up at 128 levels, so such an event or answer could be stored but never read.
@@ -95,17 +108,35 @@ fn storable(what: &str, text: serde_json::Result<String>) -> Result<Arc<str>, St
 
 /// Returns the deepest nesting of arrays and objects.
 fn depth(json: &str) -> usize {
-    let (mut bytes, mut is_text, mut level, mut deepest) = (json.bytes(), false, 0, 0);
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'"' => is_text = !is_text,
-            b'\\' => _ = bytes.next(),
-            b'[' | b'{' if !is_text => (level, deepest) = (level + 1, deepest.max(level + 1)),
-            b']' | b'}' if !is_text => level -= 1,
-            _ => {}
+    let (mut is_text, mut is_escaped, mut level, mut deepest) = (false, false, 0, 0);
+    for chunk in json.as_bytes().chunks(16) {
+        if !is_escaped && let Some(quotes) = chunk.try_into().ok().and_then(plain_quotes) {
+            is_text ^= quotes % 2 == 1;
+            continue;
+        }
+        for byte in chunk {
+            match byte {
+                _ if is_escaped => is_escaped = false,
+                b'"' => is_text = !is_text,
+                b'\\' => is_escaped = true,
+                b'[' | b'{' if !is_text => (level, deepest) = (level + 1, deepest.max(level + 1)),
+                b']' | b'}' if !is_text => level -= 1,
+                _ => {}
+            }
         }
     }
     deepest
+}
+
+/// Counts the quotes of a chunk that has no bracket and no backslash. The loop compiles to vector instructions.
+fn plain_quotes(chunk: &[u8; 16]) -> Option<u8> {
+    let (mut quotes, mut others) = (0, 0);
+    for byte in chunk {
+        quotes += u8::from(*byte == b'"');
+        // The bit turns `[`, `\` and `]` into `{`, `|` and `}`.
+        others |= u8::from(matches!(byte | 0x20, b'{'..=b'}'));
+    }
+    (others == 0).then_some(quotes)
 }
 
 /// Encodes a message, and checks that it can be read back.
@@ -131,15 +162,22 @@ pub(crate) fn check_answer<T: Serialize + DeserializeOwned>(json: &str) -> Resul
 
 /// Checks that a value can be read back, and returns whether serde buffers a part of it.
 fn read_back(what: &str, json: &str, copier: Copier) -> Result<bool, String> {
-    let copy = contained::run(|| copier(json))
-        .flatten()
-        .map_err(|why| format!("the {what} would be unreadable: {why}"))?;
-    match Comparison::new(json, &copy, copier).and_then(|it| it.damage()) {
+    let copy = readable(what, || copier(json))?;
+    undamaged(what, Comparison::new(json, &copy, copier))?;
+    Ok(is_marked(&copy))
+}
+
+fn readable<T>(what: &str, read: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    contained::run(read).flatten().map_err(|why| format!("the {what} would be unreadable: {why}"))
+}
+
+fn undamaged(what: &str, comparison: Option<Comparison<'_>>) -> Result<(), String> {
+    match comparison.and_then(|it| it.damage()) {
         Some(damage) => Err(format!(
             "the {what} would be read as another value: {damage}; give an `untagged` enum a tag, and let \
              `skip_serializing_if` skip only the default of a field that is read"
         )),
-        None => Ok(is_marked(&copy)),
+        None => Ok(()),
     }
 }
 
@@ -152,43 +190,70 @@ fn copy_message<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, S
     let mut ignored = Ignored::default();
     let value: T = decode(json, &mut ignored)?;
     ignored.deny()?;
-    Ok(marked_if(copy(&value, json), ignored.is_buffered))
+    Ok(marked_if(copy(&value, json), ignored.layout.is_buffered.get()))
 }
 
 fn copy_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, String> {
+    read_state::<T>(json).map(|(_, copy)| copy)
+}
+
+/// Decodes a state, and returns it with its copy.
+fn read_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<(Decoded<T>, String), String> {
     let mut ignored = Ignored::default();
-    let mut copy = copy(&decode::<T>(json, &mut ignored)?, json);
-    let unknown = ignored.keep(json)?;
-    if !unknown.0.is_empty() {
-        copy = unknown.added_to(&copy).unwrap_or(copy);
+    let state = decode_keeping::<T>(json, &mut ignored)?;
+    let mut copy = copy(&state.value, json);
+    if !state.unknown.0.is_empty() {
+        copy = state.unknown.added_to(&copy).unwrap_or(copy);
     }
-    Ok(marked_if(copy, ignored.is_buffered))
+    Ok((state, marked_if(copy, ignored.layout.is_buffered.get())))
 }
 
 /// The checks of the states of one type.
 #[derive(Clone, Copy)]
-pub(crate) struct StateType(Copier);
+pub(crate) struct StateType {
+    copier: Copier,
+    reader: Reader,
+}
+
+/// A [`Copier`] that also returns the value.
+type Reader = fn(&str) -> Result<(Hot, String), String>;
 
 impl StateType {
-    pub(crate) fn of<T: Serialize + DeserializeOwned>() -> Self {
-        Self(copy_state::<T>)
+    pub(crate) fn of<T: Serialize + DeserializeOwned + Send + 'static>() -> Self {
+        Self {
+            copier: copy_state::<T>,
+            reader: |json| read_state::<T>(json).map(|(state, copy)| (state.into_hot(), copy)),
+        }
     }
 
-    /// Returns the text to store for a new state, if that can be read back. `stored` has the same format.
-    pub(crate) fn text(self, stored: Option<&str>, new: Arc<str>) -> Result<Arc<str>, String> {
-        let is_buffered = read_back("new state", &new, self.0)?;
-        let Some(stored) = stored else { return Ok(marked_if(new, is_buffered)) };
-        let merged = self.merge(stored, new.clone())?;
-        // A field that was stored without the mark must never get it.
-        let has_mark = is_marked(stored) || is_buffered && merged == new;
-        Ok(marked_if(merged, has_mark))
+    /// Returns the text to store for a new state, if that can be read back, and the result of reading that text.
+    /// `stored` has the same format, and `is_complete` is [that](Hot::is_complete) of its text.
+    pub(crate) fn text(
+        self,
+        stored: Option<&str>,
+        is_complete: bool,
+        new: Arc<str>,
+    ) -> Result<(Arc<str>, Hot), String> {
+        let (mut hot, copy) = readable("new state", || (self.reader)(&new))?;
+        let comparison = Comparison::new(&new, &copy, self.copier);
+        hot.is_complete = comparison.is_none();
+        undamaged("new state", comparison)?;
+        let had_mark = stored.is_some_and(is_marked);
+        if let Some(stored) = stored.filter(|_| !is_complete) {
+            let merged = self.merge(stored, new.clone())?;
+            if merged != new {
+                // A field that was stored without the mark must never get it.
+                return Ok((marked_if(merged, had_mark), Hot::default()));
+            }
+        }
+        Ok((marked_if(new, had_mark || is_marked(&copy)), hot))
     }
 
     /// Adds to a new state the parts of the stored one that serde has dropped without notice.
     fn merge(self, stored: &str, new: Arc<str>) -> Result<Arc<str>, String> {
         let is_strict = is_marked(stored);
         let (stored, copy) = self.with_copy(stored)?;
-        let Some(stored) = Comparison::new(&stored, &copy, self.0) else { return Ok(new) };
+        let Some(stored) = Comparison::new(&stored, &copy, self.copier) else { return Ok(new) };
         let merged = merge::merged(&stored, &new, is_strict).map_err(|path| {
             format!(
                 "the turn changes the value around `{path}`, which only another version of this program \
@@ -198,21 +263,22 @@ impl StateType {
         if merged == *new {
             return Ok(new);
         }
-        self.0(&merged).map_err(|why| format!("the new state would be unreadable: {why}"))?;
+        (self.copier)(&merged)
+            .map_err(|why| format!("the new state would be unreadable: {why}"))?;
         storable("state", Ok(merged))
     }
 
     /// Returns whether [`merge`](Self::merge) can fail for a stored state, or drop a part of it.
     pub(crate) fn is_partly_known(self, stored: &str) -> bool {
         let Ok((stored, copy)) = self.with_copy(stored) else { return false };
-        let Some(stored) = Comparison::new(&stored, &copy, self.0) else { return false };
+        let Some(stored) = Comparison::new(&stored, &copy, self.copier) else { return false };
         stored.unread().iter().any(|it| it.copy.at != stored.copy.at && it.subject().text != "null")
     }
 
     fn with_copy(self, stored: &str) -> Result<(Cow<'_, str>, String), String> {
-        self.0(stored).map(|copy| (stored.into(), copy)).or_else(|why| {
-            let stored = aliases::repaired(stored, why, self.0)?;
-            self.0(&stored).map(|copy| (stored.into(), copy))
+        (self.copier)(stored).map(|copy| (stored.into(), copy)).or_else(|why| {
+            let stored = aliases::repaired(stored, why, self.copier)?;
+            (self.copier)(&stored).map(|copy| (stored.into(), copy))
         })
     }
 }
@@ -235,24 +301,50 @@ pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(json: &str) -> Res
 /// Decodes a state, and returns the fields of its outermost object that this program does not know.
 pub(crate) fn decode_fields<T: Serialize + DeserializeOwned>(
     json: &str,
-) -> Result<(T, Unknown), String> {
-    decode_keeping(json)
-        .or_else(|why| decode_keeping(&aliases::repaired(json, why, copy_state::<T>)?))
+) -> Result<Decoded<T>, String> {
+    let decode = |json: &str| decode_keeping(json, &mut Ignored::default());
+    decode(json).or_else(|why| decode(&aliases::repaired(json, why, copy_state::<T>)?))
 }
 
-fn decode_keeping<T: DeserializeOwned>(json: &str) -> Result<(T, Unknown), String> {
-    let mut ignored = Ignored::default();
-    Ok((decode(json, &mut ignored)?, ignored.keep(json)?))
+fn decode_keeping<T: DeserializeOwned>(
+    json: &str,
+    ignored: &mut Ignored,
+) -> Result<Decoded<T>, String> {
+    let value = decode(json, ignored)?;
+    let unknown = ignored.keep(json)?;
+    ignored.layout.add::<T>(0);
+    // The text stands for the contents of the strings.
+    let bytes = json.len() + ignored.layout.bytes.get();
+    Ok(Decoded { value, unknown, bytes, is_plain: ignored.layout.is_plain() })
 }
 
 fn decode<T: DeserializeOwned>(json: &str, ignored: &mut Ignored) -> Result<T, String> {
     let mut reader = serde_json::Deserializer::from_str(json);
-    let is_buffered = Cell::new(false);
-    let value = serde_ignored::deserialize(Watched(&mut reader, &is_buffered), ignored.recorder());
-    ignored.is_buffered = is_buffered.get();
+    let layout = Layout::default();
+    let value = serde_ignored::deserialize(Watched(&mut reader, &layout), ignored.recorder());
+    ignored.layout = layout;
     match (value, reader.end()) {
         (Ok(value), Ok(())) => Ok(value),
         (Err(why), _) | (_, Err(why)) => Err(why.to_string()),
+    }
+}
+
+impl<T: Send + 'static> Decoded<T> {
+    /// Wraps a state that has no text.
+    pub(crate) fn unstored(value: T) -> Self {
+        Self { value, unknown: Unknown::default(), bytes: 0, is_plain: false }
+    }
+
+    /// Prepares the state for a later turn, or drops it if it is not plain.
+    pub(crate) fn into_hot(self) -> Hot {
+        if !self.is_plain {
+            return Hot::default();
+        }
+        Hot {
+            value_bytes: self.bytes,
+            value: Some(Contained::new(Box::new(self))),
+            ..Hot::default()
+        }
     }
 }
 

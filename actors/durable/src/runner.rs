@@ -19,14 +19,22 @@ use crate::durable::Durable;
 use crate::durable::state::{AnyState, change, decode_state};
 use crate::durable::turn::{Record, Setting, Turn};
 use crate::engine::{Change, Ending, Start};
-use crate::json::{self, Unknown};
+use crate::hot::Hot;
+use crate::json::{self, Decoded, Unknown};
 use crate::limits::reason;
+use crate::store::State;
 use crate::trace::{self, untraced};
 use crate::variants;
 
-/// The share of the reading turns whose state is compared, which takes two encodings. No type shows whether
+/// The share of the reading turns whose state is compared, which takes two encodings. Not every type shows that
 /// a shared reference can change it.
 const WATCH_ONE_IN: u64 = if cfg!(debug_assertions) { 1 } else { 256 };
+
+/// The number of the first reads of each method that are compared, too, if they leave their value to the next read.
+const WATCH_FIRST: u64 = 16;
+
+/// The length from which a state outlasts a read. A shorter one is decoded in a small part of a call's time.
+const SHARED_BYTES_MIN: usize = 1024;
 
 /// A function that creates a turn.
 pub(crate) type Runner = fn(Arc<Setting>, Start) -> Attempt;
@@ -48,7 +56,7 @@ pub(crate) fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Attemp
         let label = setting.label.get_or_init(label);
         let method = variants::position(label.methods(), &start.message);
         let span = span(&setting, &start, label.methods().get(method).copied());
-        label.run(method, pin!(run::<A>(setting.clone(), start))).instrument(span).await
+        label.run(method, pin!(run::<A>(setting.clone(), start, method))).instrument(span).await
     }))
 }
 
@@ -80,19 +88,25 @@ impl Drop for Timer<'_> {
     }
 }
 
-async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
+async fn run<A: Durable>(setting: Arc<Setting>, start: Start, method: usize) -> Ending {
     let message = match json::decode_message(untraced(&start.message)) {
         Ok(message) => message,
         Err(why) => return Ending::Failed(Undecodable(reason(&why))),
     };
-    let (mut actor, unknown) = match start.state.as_ref().map(decode_state::<A>) {
+    let only_reads = A::only_reads(&message);
+    let mut hot = take_hot(&setting, &start, only_reads);
+    let kept = hot.value.take().and_then(|it| it.into_inner().downcast::<Decoded<A>>().ok());
+    let mut state = match kept.map(|it| Ok(*it)).or_else(|| start.state.as_ref().map(decode_state))
+    {
         Some(Ok(decoded)) => decoded,
         Some(Err(why)) => return Ending::Failed(Unreadable(reason(&why))),
-        None => (A::default(), Unknown::default()),
+        None => Decoded::unstored(A::default()),
     };
-    let only_reads = A::only_reads(&message);
-    let is_watched = only_reads && start.turn.is_multiple_of(WATCH_ONE_IN);
-    let seen = if is_watched { actor.encode(&unknown).ok() } else { None };
+    let is_shared = only_reads && state.is_plain && outlasts_read(&setting, &start);
+    let is_watched = only_reads && start.turn.is_multiple_of(WATCH_ONE_IN)
+        || is_shared && start.hot.count_read(method) <= WATCH_FIRST;
+    let seen = if is_watched { state.value.encode(&state.unknown).ok() } else { None };
+    let is_shared = is_shared && is_watched == seen.is_some();
     let mut turn = Turn::new(setting, start);
     let answer = umbel_actors::__simulated!(
         About {
@@ -102,10 +116,13 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
                 A::KIND
             )
         },
-        actor.handle(message, &mut turn),
+        state.value.handle(message, &mut turn),
     );
     let answer = match answer.await {
-        Ok(answer) if turn.record.start.is_mail => json::encode("answer", &answer),
+        // A method has read its answer back already.
+        Ok(answer) if turn.record.start.is_mail || turn.record.is_method => {
+            json::encode("answer", &answer)
+        }
         Ok(answer) => json::encode("answer", &answer)
             .and_then(|it| json::check_answer::<A::Answer>(&it).map(|()| it)),
         Err(why) => match why.delay.filter(|_| turn.record.start.is_mail) {
@@ -113,7 +130,7 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
             None => Err(why.to_string()),
         },
     };
-    if seen.is_some() && seen != actor.encode(&unknown).ok() {
+    if seen.is_some() && seen != state.value.encode(&state.unknown).ok() {
         warn_of_lost_change(&turn.record.setting, A::KIND);
     }
     if let Some(check) = turn.record.check_of_receivers() {
@@ -122,7 +139,43 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
     if let Some(backdating) = turn.record.backdating() {
         backdating.await;
     }
-    conclude(turn.record, answer, (!only_reads).then_some(&actor as _), &unknown)
+    if is_shared && turn.record.is_method {
+        share(&turn.record.start, Hot { is_complete: hot.is_complete, ..state.into_hot() });
+        return conclude(turn.record, answer, None, &Unknown::default(), &hot);
+    }
+    conclude(turn.record, answer, (!only_reads).then_some(&state.value as _), &state.unknown, &hot)
+}
+
+/// Takes the results of earlier work on the text with which a turn begins.
+fn take_hot(setting: &Setting, start: &Start, only_reads: bool) -> Hot {
+    let is_same = |one: &State, other: &State| {
+        one.format == other.format
+            && (Arc::ptr_eq(&one.json, &other.json) || one.json == other.json)
+    };
+    let mut hot = start.hot.take(&start.key, |kept| {
+        start.state.as_ref().is_some_and(|it| is_same(it, kept)) || !start.checks_text
+    });
+    if hot.value.is_some() && setting.system.buggify("durable.state.cold") {
+        return Hot::default();
+    }
+    // A read may have changed its value without notice, and that must never be stored.
+    if hot.was_read && !(only_reads && outlasts_read(setting, start)) {
+        hot.value = None;
+    }
+    hot
+}
+
+/// Returns whether a plain state may pass from one read to the next.
+fn outlasts_read(setting: &Setting, start: &Start) -> bool {
+    start.state.as_ref().is_some_and(|it| it.json.len() >= SHARED_BYTES_MIN)
+        && !setting.has_warned.load(Ordering::Relaxed)
+}
+
+/// Leaves the value of a read to the next read.
+fn share(start: &Start, hot: Hot) {
+    if let Some(state) = &start.state {
+        start.hot.put(start.key.clone(), state.clone(), Hot { was_read: true, ..hot });
+    }
 }
 
 impl Attempt {
@@ -146,6 +199,7 @@ fn conclude(
     answer: Result<Arc<str>, String>,
     actor: Option<&dyn AnyState>,
     unknown: &Unknown,
+    earlier: &Hot,
 ) -> Ending {
     let answer = match (answer, record.refusal, record.mistake) {
         (Ok(answer), Some(why), _) => return Ending::Refused { answer, why: reason(&why) },
@@ -155,7 +209,7 @@ fn conclude(
     let change = match actor {
         _ if record.is_deleted => Ok(Change::Deleted),
         None => Ok(Change::None),
-        Some(actor) => change(actor, unknown, record.start.state),
+        Some(actor) => change(actor, unknown, record.start, earlier),
     };
     match change {
         Ok(change) => Ending::Done { answer, change, effects: record.effects },

@@ -75,12 +75,21 @@ pub fn answer<R: RemoteReturns, A: Durable>(
             Some(failure) => ErrorReport::of_retryable(failure),
             None => ErrorReport::new(why),
         });
-    answer_by::<R, A>(error, R::join(result), turn)
+    checked::<R, A>(error, R::join(result), turn)
 }
 
 /// Converts a value as [`answer`] does. `error` is its error, and any retryable one fails the turn.
 #[doc(hidden)]
 pub fn answer_by<R: RemoteReturns, A: Durable>(
+    error: Option<ErrorReport>,
+    value: R::Answer,
+    turn: &mut Turn<A>,
+) -> Result<Json, Failure> {
+    turn.record.is_method = true;
+    checked::<R, A>(error, value, turn)
+}
+
+fn checked<R: RemoteReturns, A: Durable>(
     error: Option<ErrorReport>,
     value: R::Answer,
     turn: &mut Turn<A>,

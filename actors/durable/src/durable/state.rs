@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use super::{Durable, Failure};
-use crate::engine::Change;
-use crate::json::{self, StateType, Unknown};
+use crate::engine::{Change, Start};
+use crate::hot::Hot;
+use crate::json::{self, Decoded, StateType, Unknown};
 use crate::store::State;
 
 /// The state of an actor of any type.
@@ -36,7 +37,7 @@ impl<A: Durable> AnyState for A {
 }
 
 /// Decodes a state of this format or of a lower one.
-pub(crate) fn decode_state<A: Durable>(state: &State) -> Result<(A, Unknown), String> {
+pub(crate) fn decode_state<A: Durable>(state: &State) -> Result<Decoded<A>, String> {
     json::decode_fields(&upgraded(state, A::FORMAT, A::upgrade)?)
 }
 
@@ -59,13 +60,15 @@ fn upgraded(
     json::edit_as_value(&state.json, edit).map(Cow::Owned)
 }
 
-/// Returns the change from `before` to `actor`. Fails if the new state cannot be read back, or would damage
-/// the data of another version.
+/// Returns the change from the state of `start` to `actor`, and keeps the new state decoded. Fails if that
+/// cannot be read back, or would damage the data of another version.
 pub(crate) fn change(
     actor: &dyn AnyState,
     unknown: &Unknown,
-    before: Option<State>,
+    start: Start,
+    earlier: &Hot,
 ) -> Result<Change, String> {
+    let before = start.state;
     let mut state = actor.encode(unknown)?;
     let is_same = match &before {
         Some(before) => {
@@ -78,6 +81,9 @@ pub(crate) fn change(
     }
     // A lower format is that of an earlier version, so this program has removed the parts that it does not read.
     let stored = before.filter(|it| it.format == state.format).map(|it| it.json);
-    state.json = actor.state_type().text(stored.as_deref(), state.json)?;
+    let (json, hot) =
+        actor.state_type().text(stored.as_deref(), earlier.is_complete, state.json)?;
+    state.json = json;
+    start.hot.put(start.key, state.clone(), hot);
     Ok(if stored.as_ref() == Some(&state.json) { Change::None } else { Change::Set(state) })
 }

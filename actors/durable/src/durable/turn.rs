@@ -45,6 +45,8 @@ pub(crate) struct Record {
     now: Duration,
     pub(crate) effects: Effects,
     pub(crate) is_deleted: bool,
+    /// True once a method of the attribute has returned. Any other handler has `&mut self` also for a read.
+    pub(crate) is_method: bool,
     pub(crate) refusal: Option<String>,
     pub(crate) mistake: Option<String>,
     /// The number and the length of the effects so far.
@@ -59,7 +61,7 @@ pub(crate) struct Setting {
     pub(crate) cluster: Option<Arc<dyn Cluster>>,
     pub(crate) options: Arc<Options>,
     pub(crate) turn_seconds: metrics::Histogram,
-    /// True once the change of a reading turn was logged.
+    /// True once the change of a reading turn was logged. No value then outlasts a read.
     pub(crate) has_warned: AtomicBool,
     /// Set by the first turn, which knows the type of the messages.
     pub(crate) label: OnceLock<Label>,
@@ -212,6 +214,7 @@ impl Record {
             now,
             effects: Effects::default(),
             is_deleted: false,
+            is_method: false,
             refusal: None,
             mistake: None,
             used: (0, 0),

@@ -3,11 +3,12 @@
 //! Commit 0ac809c drops an unknown field of such a value, so its programs could remove one without a higher
 //! `FORMAT`. Their rows still have that field, and must not fail a turn. Only later rows have the mark.
 
-use std::cell::Cell;
 use std::fmt;
 
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor};
+
+use super::layout::Layout;
 
 /// The end of a marked text. Every reader of JSON skips it.
 const MARK: char = ' ';
@@ -24,8 +25,9 @@ pub(super) fn marked_if<T: AsRef<str> + From<String>>(json: T, condition: bool) 
     if condition { format!("{}{MARK}", unmarked(json.as_ref())).into() } else { json }
 }
 
-/// A part of serde_json's decoder. It sets the flag if a type asks for a value of any type, as serde's buffer does.
-pub(super) struct Watched<'a, T>(pub(super) T, pub(super) &'a Cell<bool>);
+/// A part of serde_json's decoder. It notes each part, and whether a type asks for a value of any type, as serde's
+/// buffer does.
+pub(super) struct Watched<'a, T>(pub(super) T, pub(super) &'a Layout);
 
 macro_rules! scalars {
     ($($method:ident)*) => {$(
@@ -43,6 +45,25 @@ macro_rules! containers {
     )*};
 }
 
+macro_rules! structs {
+    ($($method:ident($($name:ident: $type:ty),*))*) => {$(
+        fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Self::Error> {
+            self.1.field_bytes.set(0);
+            let value = self.0.$method($($name,)* Watched(visitor, self.1));
+            self.1.end_struct::<V::Value>();
+            value
+        }
+    )*};
+}
+
+macro_rules! values {
+    ($($method:ident($type:ty))*) => {$(
+        fn $method<E: Error>(self, value: $type) -> Result<Self::Value, E> {
+            self.0.$method(value)
+        }
+    )*};
+}
+
 macro_rules! contents {
     ($($method:ident($access:ident))*) => {$(
         fn $method<A: $access<'de>>(self, content: A) -> Result<Self::Value, A::Error> {
@@ -55,13 +76,16 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
     type Error = D::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.1.set(true);
-        self.0.deserialize_any(visitor)
+        self.1.is_buffered.set(true);
+        self.0.deserialize_any(Watched(visitor, self.1))
     }
 
     /// Only a struct with `flatten` keeps the names of its fields. It counts also if it has nothing to buffer.
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.1.set(self.1.get() || std::mem::needs_drop::<V::Value>());
+        if std::mem::needs_drop::<V::Value>() {
+            self.1.is_buffered.set(true);
+            self.1.hides_fields.set(true);
+        }
         self.0.deserialize_identifier(visitor)
     }
 
@@ -76,13 +100,16 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
     containers! {
         deserialize_option() deserialize_seq() deserialize_map() deserialize_tuple(len: usize)
         deserialize_unit_struct(name: &'static str) deserialize_newtype_struct(name: &'static str)
+        deserialize_enum(name: &'static str, variants: &'static [&'static str])
+    }
+
+    structs! {
         deserialize_tuple_struct(name: &'static str, len: usize)
         deserialize_struct(name: &'static str, fields: &'static [&'static str])
-        deserialize_enum(name: &'static str, variants: &'static [&'static str])
     }
 }
 
-/// For a container, serde_json calls only these methods. Any key of a map can be a string.
+/// For a container or a value of any type, serde_json calls only these methods.
 impl<'de, V: Visitor<'de>> Visitor<'de> for Watched<'_, V> {
     type Value = V::Value;
 
@@ -98,8 +125,9 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Watched<'_, V> {
         self.0.visit_unit()
     }
 
-    fn visit_str<E: Error>(self, text: &str) -> Result<V::Value, E> {
-        self.0.visit_str(text)
+    values! {
+        visit_bool(bool) visit_i64(i64) visit_u64(u64) visit_i128(i128) visit_u128(u128) visit_f64(f64)
+        visit_str(&str) visit_borrowed_str(&'de str) visit_string(String)
     }
 
     contents! {
@@ -112,7 +140,10 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Watched<'_, S> {
     type Value = S::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<S::Value, D::Error> {
-        self.0.deserialize(Watched(from, self.1))
+        let before = self.1.field_bytes.get();
+        let value = self.0.deserialize(Watched(from, self.1));
+        self.1.add::<S::Value>(before);
+        value
     }
 }
 
@@ -134,7 +165,11 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.0.next_key_seed(Watched(seed, self.1))
+        let before = self.1.field_bytes.get();
+        let key = self.0.next_key_seed(Watched(seed, self.1));
+        // The name of a field is no part of its struct.
+        self.1.field_bytes.set(before);
+        key
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {

@@ -44,8 +44,8 @@ fn rewritten<T>(json: &str) -> Result<String, String>
 where
     Holder<T>: Durable,
 {
-    let (actor, unknown) = decode_state::<Holder<T>>(&State { format: 1, json: json.into() })?;
-    Ok(actor.encode(&unknown)?.json.to_string())
+    let state = decode_state::<Holder<T>>(&State { format: 1, json: json.into() })?;
+    Ok(state.value.encode(&state.unknown)?.json.to_string())
 }
 
 #[test]
@@ -98,6 +98,16 @@ fn a_value_that_is_too_deep_to_be_decoded_is_refused() {
     assert!(encode("value", &nested(DEPTH_MAX + 1)).unwrap_err().contains("levels"));
     let shortest = (0..DEPTH_MAX).fold(json!([]), |inner, _| json!([inner]));
     assert!(encode("value", &shortest).unwrap_err().contains("levels"));
+}
+
+#[test]
+fn the_depth_of_a_text_does_not_depend_on_the_places_of_its_quotes_and_escapes() {
+    for (before, after) in (0..34).flat_map(|it| (0..34).map(move |after| (it, after))) {
+        for middle in ["", "\"", "\\", "\\\"", "]]", "[|"] {
+            let text = format!("{}{middle}{}", "a".repeat(before), "b".repeat(after));
+            assert_eq!(depth(&json!([text, text, {"[[[": [1]}]).to_string()), 3, "{text}");
+        }
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Values under serde's attributes, within one version and between two.
 
+mod hot;
 mod refusals;
 mod rollbacks;
 mod upgrades;
