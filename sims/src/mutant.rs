@@ -209,6 +209,8 @@ pub enum Mutant {
     NeverRereads,
     /// A watch does not ask again after a claim or a lost hint.
     StaleWatch,
+    /// A turn gets the decoded state of another text.
+    StaleValue,
 }
 
 impl Mutant {
@@ -321,7 +323,7 @@ impl Mutant {
     ];
 
     /// The mutants of durable actors and of their store.
-    pub const OF_DURABLE: [Self; 23] = [
+    pub const OF_DURABLE: [Self; 24] = [
         Self::AnswersEarly,
         Self::ReadSkipsStamp,
         Self::NoStamp,
@@ -345,6 +347,7 @@ impl Mutant {
         Self::DropsTicks,
         Self::MailFirst,
         Self::RandomIds,
+        Self::StaleValue,
     ];
 
     /// The unsafe shortcuts of a failover.
@@ -419,6 +422,7 @@ impl Mutant {
             Self::NoStamp | Self::ReadsBeforeClaim | Self::KeepsMemory | Self::KeepsFailedState => {
                 "one-history"
             }
+            Self::StaleValue => "sum-stays",
             Self::RunsAhead => "sees-committed",
             Self::TakesLater | Self::IgnoresGoneMail => "mail-once",
             Self::OvertakesTells => "ask-follows-tells",

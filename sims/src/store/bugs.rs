@@ -124,6 +124,7 @@ pub(super) fn omitted(mutant: Mutant) -> Option<Safeguard> {
         Mutant::ReadSkipsStamp => Safeguard::ReadChecksStamp,
         Mutant::KeepsMemory => Safeguard::DropsMemory,
         Mutant::KeepsFailedState => Safeguard::DropsFailedState,
+        Mutant::StaleValue => Safeguard::ChecksText,
         Mutant::RunsAhead => Safeguard::WaitsForCommit,
         Mutant::MissesOwnReceipt => Safeguard::SeesOwnReceipt,
         Mutant::UnknownAsRefused => Safeguard::DoubtStays,
