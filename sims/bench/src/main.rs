@@ -7,6 +7,7 @@ mod load;
 mod options;
 mod process;
 mod programs;
+mod scale;
 mod table;
 
 use anyhow::{Result, bail};
@@ -22,6 +23,7 @@ fn main() -> Result<()> {
             println!("{USAGE}");
             Ok(())
         }
+        [process::CHILD, "scale", ref rest @ ..] => scale::child(rest),
         _ => direct(&Options::parse(&arguments)?),
     }
 }
@@ -44,6 +46,7 @@ async fn direct(options: &Options) -> Result<()> {
 async fn measure(options: &Options) -> Result<()> {
     for part in &options.parts {
         let tables: Vec<table::Table> = match *part {
+            "scale" => scale::run(options).await?,
             _ => bail!("there is no part {part}"),
         };
         for table in &tables {
