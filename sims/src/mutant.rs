@@ -209,6 +209,18 @@ pub enum Mutant {
     NeverRereads,
     /// A watch does not ask again after a claim or a lost hint.
     StaleWatch,
+    /// A read is answered before the commit of the state that it has seen.
+    ReadPassesWrite,
+    /// A read accepts any stamp of a shard that is in a commit.
+    TrustsCommit,
+    /// A read takes the stamp of its holder's own commit for that of another holder.
+    FencesItself,
+    /// A shard is in two commits at once.
+    SharesShard,
+    /// The mail of a shard is read during its commit.
+    ReadsMailEarly,
+    /// Two reads load the same state or receipt, so that the slower one is stale.
+    LoadsTwice,
     /// A turn gets the decoded state of another text.
     StaleValue,
 }
@@ -323,7 +335,7 @@ impl Mutant {
     ];
 
     /// The mutants of durable actors and of their store.
-    pub const OF_DURABLE: [Self; 24] = [
+    pub const OF_DURABLE: [Self; 30] = [
         Self::AnswersEarly,
         Self::ReadSkipsStamp,
         Self::NoStamp,
@@ -347,6 +359,12 @@ impl Mutant {
         Self::DropsTicks,
         Self::MailFirst,
         Self::RandomIds,
+        Self::ReadPassesWrite,
+        Self::TrustsCommit,
+        Self::FencesItself,
+        Self::SharesShard,
+        Self::ReadsMailEarly,
+        Self::LoadsTwice,
         Self::StaleValue,
     ];
 
@@ -423,6 +441,9 @@ impl Mutant {
                 "one-history"
             }
             Self::StaleValue => "sum-stays",
+            Self::ReadPassesWrite | Self::TrustsCommit => "answered-kept",
+            Self::SharesShard | Self::LoadsTwice => "one-history",
+            Self::FencesItself | Self::ReadsMailEarly => "fences-true",
             Self::RunsAhead => "sees-committed",
             Self::TakesLater | Self::IgnoresGoneMail => "mail-once",
             Self::OvertakesTells => "ask-follows-tells",

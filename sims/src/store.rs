@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 use umbel_actors::Clock;
 use umbel_durable::__private::{FeedProbe, Probe, Queues, Safeguard, Step};
 use umbel_durable::store::{
-    self, Backlog, Claimed, Commit, EventRows, KeyEvents, KeyRead, Listing, Read, SHARDS, State,
-    Stored, Sweep, Waiting,
+    self, Backlog, Claimed, Commit, EventRows, KeyEvents, KeyRead, Listing, Overlap, Read, SHARDS,
+    State, Stored, Sweep, Waiting,
 };
 use umbel_durable::{Store, StoreError, Which};
 
@@ -53,6 +53,19 @@ impl SimStore {
     #[cfg(feature = "command")]
     pub(crate) fn forbid_event(&self, json: &'static str) {
         self.shared.store().data.forbidden_event = Some(json);
+    }
+
+    /// Lets some calls take so long that several others overtake them.
+    #[cfg(feature = "command")]
+    pub(crate) fn make_uneven(&self) {
+        self.shared.store().is_uneven = true;
+    }
+
+    /// Adds the invariant `fences-true`, unless it could end the run before a mutant meets its own invariant.
+    #[cfg(feature = "command")]
+    pub(crate) fn check_fences(&self) {
+        self.shared.store().data.ledger.fences.are_checked =
+            self.shared.mutant().is_none_or(|it| it.caught_by() == "fences-true");
     }
 
     #[cfg(feature = "command")]
@@ -161,6 +174,10 @@ impl Store for SimStore {
         Some(Box::new(self.clone()))
     }
 
+    fn overlap(&self) -> Overlap {
+        self.shared.store().overlap()
+    }
+
     fn queues(&self) -> Option<&dyn Queues> {
         Some(self)
     }
@@ -177,6 +194,10 @@ impl Store for SimStore {
 impl Probe for Observer {
     fn observe(&self, kind: &'static str, step: Step<'_>) {
         let SimStore { shared, place, clock } = &self.0;
+        if let Step::Overlaps { is_commit } = step {
+            let (machine, call) = (place.machine, if is_commit { "commit" } else { "read" });
+            shared.network().note(format_args!("m{machine} store: a {call} beside a commit"));
+        }
         shared.store().data.ledger.observe((*place, wall_ms(clock)), kind, step);
     }
 

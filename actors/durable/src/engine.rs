@@ -1,7 +1,7 @@
 //! The decisions of a holder of one kind: which turn starts, what is read, what is committed, who is answered.
 //!
 //! The engine is pure. It knows states and messages only as JSON, so undoing a turn means dropping a text.
-//! It has at most one call of the store in progress. All turns that end meanwhile form the next commit.
+//! A shard is in at most one commit at a time. The turns that end meanwhile form the next one.
 
 mod actor;
 mod attempts;
@@ -11,12 +11,15 @@ mod calls;
 mod control;
 mod ending;
 mod erasure;
+mod flights;
 mod locks;
 mod order;
+mod planning;
 mod rate;
 mod reading;
 mod requests;
 mod shard;
+mod shard_set;
 mod suspects;
 mod turns;
 
@@ -30,13 +33,14 @@ use umbel_actors::__private::rendezvous::mixed;
 use self::actor::{Actor, Job};
 use self::batch::Done;
 use self::cache::Cache;
-use self::calls::Flight;
-pub(crate) use self::calls::{Call, Reply};
 pub(crate) use self::ending::{Change, Effects, Ending};
 use self::erasure::Erasure;
+use self::flights::Flights;
+pub(crate) use self::flights::{Call, Reply};
 pub(crate) use self::rate::RESERVED_WAIT_MAX;
 use self::rate::Rate;
 use self::shard::Shard;
+use self::shard_set::ShardSet;
 pub use self::suspects::MARK;
 use self::suspects::Suspects;
 use self::turns::Ready;
@@ -46,7 +50,7 @@ use crate::options::Options;
 use crate::probe::{Probe, Safeguard, Step};
 use crate::recent::Recent;
 use crate::request::{Caller, Outcome};
-use crate::store::{Mail, SHARDS, shard_of, shards};
+use crate::store::{Mail, Overlap, SHARDS, shard_of};
 
 /// Interval at which a holder reads its mail without a hint. This also shows a lost shard.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -112,6 +116,11 @@ pub(crate) struct Engine {
     now: Now,
     random: u64,
     shards: [Shard; SHARDS],
+    /// The shards that may have a time for their next mail, their claim or their end.
+    timed: ShardSet,
+    wants_mail: ShardSet,
+    /// The shards in which an ask was deferred since the last lookup began.
+    wants_lookup: ShardSet,
     cache: Cache,
     ready: Ready,
     rate: Option<Rate>,
@@ -131,12 +140,20 @@ pub(crate) struct Engine {
     /// The number of tells that this holder has stored.
     told: u64,
     running: usize,
+    /// The length of the state of each pure turn that runs on a large one, and the sum of those.
+    large_turns: BTreeMap<u64, usize>,
+    running_bytes: usize,
     /// For each job that ran at the last change of the options, whether it began as a last attempt.
     last_attempts: BTreeMap<u64, bool>,
-    /// The turns that have ended and are in no call yet, in order.
+    /// The turns that have ended and wait for a commit, in order.
     pending: VecDeque<Done>,
+    pending_shards: ShardSet,
+    /// The turns that have ended and wait only for a read of their stamps.
+    checks: Vec<Done>,
+    /// The length of the turns in both lists.
     pending_bytes: usize,
-    flight: Flight,
+    overlap: Overlap,
+    flights: Flights,
     /// A bit for each shard that must not be claimed before the cluster has confirmed its grant.
     doubted: u64,
     /// The bits of those for which no check has begun.
@@ -166,6 +183,9 @@ impl Engine {
             now,
             random: seed,
             shards: std::array::from_fn(|_| Shard::default()),
+            timed: ShardSet::default(),
+            wants_mail: ShardSet::default(),
+            wants_lookup: ShardSet::default(),
             ready: Ready::default(),
             suspects: Suspects::default(),
             erasures: VecDeque::new(),
@@ -177,10 +197,15 @@ impl Engine {
             taken: Recent::default(),
             told: 0,
             running: 0,
+            large_turns: BTreeMap::new(),
+            running_bytes: 0,
             last_attempts: BTreeMap::new(),
             pending: VecDeque::new(),
+            pending_shards: ShardSet::default(),
+            checks: Vec::new(),
             pending_bytes: 0,
-            flight: Flight::new(),
+            overlap: Overlap::None,
+            flights: Flights::new(),
             doubted: 0,
             unchecked: 0,
             requests: Load::default(),
@@ -198,15 +223,21 @@ impl Engine {
             self.expire();
         }
         self.retry_suspects();
-        let polls = self.poll_at <= now.instant;
-        if polls {
+        if self.poll_at <= now.instant {
             self.wants_pauses = self.has_queues;
             self.poll_at = now.instant + POLL_INTERVAL;
+            if !self.omits(Safeguard::Polls) {
+                self.wants_mail = ShardSet::ALL;
+            }
         }
-        let polls = polls && !self.omits(Safeguard::Polls);
-        for number in shards() {
+        for number in self.timed.iter() {
             let shard = &mut self.shards[usize::from(number)];
-            shard.wants_mail |= shard.next_due.take_if(|due| *due <= now.wall).is_some() || polls;
+            if shard.next_due.take_if(|due| *due <= now.wall).is_some() {
+                self.wants_mail.insert(number);
+            }
+            if shard.next_due.is_none() && shard.leaves_at.or(shard.claims_at).is_none() {
+                self.timed.remove(number);
+            }
             if shard.leaves_at.is_some_and(|it| it <= now.instant || shard.actors.is_empty()) {
                 self.revoke(number);
             }
@@ -216,7 +247,8 @@ impl Engine {
     /// Returns the time of the next [`tick`](Self::tick) that has something to do.
     pub(crate) fn wake_at(&self) -> Instant {
         let Now { instant, wall } = self.now;
-        let of_shards = self.shards.iter().flat_map(|shard| {
+        let of_shards = self.timed.iter().flat_map(|number| {
+            let shard = &self.shards[usize::from(number)];
             let due = shard.next_due.map(|due| (due - wall).clamp(1, 1000).unsigned_abs());
             let leaves_at =
                 shard.leaves_at.map(|it| if shard.actors.is_empty() { instant } else { it });
@@ -224,8 +256,9 @@ impl Engine {
             [due.map(|it| instant + Duration::from_millis(it)), leaves_at, claims_at]
         });
         let pauses = [
-            self.flight.retry_at,
-            self.flight.locked_until,
+            self.flights.retry_at,
+            self.flights.overlap_at,
+            self.flights.locked_until,
             self.rate.as_ref().map(|it| it.next_at),
         ];
         let pauses = pauses.map(|it| it.filter(|it| *it > instant));
@@ -267,17 +300,16 @@ impl Engine {
 
     /// Ends a job of an actor that is still active. The caller then [advances](Self::advance) the actor.
     fn settle(&mut self, job: Job, outcome: Outcome) {
-        let shard = &mut self.shards[usize::from(shard_of(job.key()))];
-        if let Some(actor) = shard.actors.get_mut(job.key()) {
+        if self.actor(job.key()).is_some_and(|actor| actor.release(&job)) {
             // Reads have skipped the actor until now.
-            shard.wants_mail |= actor.release(&job);
+            self.wants_mail.insert(shard_of(job.key()));
         }
         self.finish(job, outcome);
     }
 
     /// Stops a turn whose handler runs.
     fn cancel(&mut self, turn: u64) {
-        self.running -= 1;
+        self.stopped(turn);
         self.observe(Step::Dropped { turn });
         self.outputs.push(Output::Cancel(turn));
     }

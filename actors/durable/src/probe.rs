@@ -82,6 +82,18 @@ pub enum Step<'a> {
         /// The number of the turn.
         turn: u64,
     },
+    /// A holder sends a call while one of its commits is in progress.
+    Overlaps {
+        /// False for a read.
+        is_commit: bool,
+    },
+    /// A holder drops a shard, because the store differs from its memory.
+    Fenced {
+        /// The shard.
+        shard: u8,
+        /// The stamp with which the holder has claimed it.
+        claim: i64,
+    },
     /// A request returns to its caller.
     Returned(&'a Request, &'a Result<Arc<str>, DurableError>),
 }
@@ -124,6 +136,18 @@ pub enum Safeguard {
     TakesTurns,
     /// The id of mail follows from its cause.
     DerivesIds,
+    /// A read of a state that is not committed waits for that commit.
+    ReadFollowsWrites,
+    /// A read checks the stamp of a shard that is in a commit, too.
+    ChecksBesideCommit,
+    /// A read accepts the stamps of the holder's commits that overlap it.
+    KnowsOwnStamps,
+    /// Two commits in progress have no shard in common.
+    CommitsApart,
+    /// The mail of a shard is not read during its commit.
+    MailWaitsForCommit,
+    /// Only one read at a time loads states and receipts.
+    LoadsInTurn,
     /// A feed takes the events of a hint only if they follow its last one.
     ChecksHint,
     /// A feed reads the store again after a claim or a lost hint.

@@ -7,23 +7,22 @@ mod slow;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::TimeSlice;
 
-use self::calls::{perform, publish};
+use self::calls::{Calls, in_time, publish};
 use self::control::Waiters;
-use self::slow::{Rest, SlowTurns};
+use self::slow::{Rest, SlowTurns, Subject};
 use crate::durable::turn::Setting;
-use crate::engine::{Ending, Engine, Now, Output, Profile, Reply, Start};
+use crate::engine::{Ending, Engine, Now, Output, Profile, Start};
 use crate::feeds::Announcer;
 use crate::health::Reporter;
 use crate::inbox::{Control, Inbox, Input};
@@ -32,10 +31,7 @@ use crate::options::{Failover, Options};
 use crate::releases::{Releases, RunningTurn};
 use crate::runner::Runner;
 use crate::shared::Shared;
-use crate::store::{StoreError, Stored, shard_of, shards};
-
-/// Time after which a call of the store counts as unanswered. A store should give up earlier by itself.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::store::{Stored, shard_of, shards};
 
 /// The number of turns after which the worker lets other tasks run, if its time slice lasts so long.
 const TURNS_AT_ONCE: usize = 1000;
@@ -63,7 +59,9 @@ struct Worker {
     /// A turn has no ending if its lease has ended first.
     turns: JoinSet<(Arc<str>, u64, Option<Ending>)>,
     running: BTreeMap<u64, (AbortHandle, RunningTurn)>,
-    call: Option<Stored<'static, Reply>>,
+    calls: Calls,
+    /// The timer of the next step. Most steps leave its time as it is.
+    timer: Pin<Box<Sleep>>,
     lookup: Option<Stored<'static, Vec<i64>>>,
     check: Option<BoxFuture<'static, Vec<u8>>>,
     releases: Releases,
@@ -88,10 +86,11 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         setting,
         engine,
         reporter,
-        slow: SlowTurns::default(),
+        slow: SlowTurns::new(),
         turns: JoinSet::new(),
         running: BTreeMap::new(),
-        call: None,
+        calls: Calls::default(),
+        timer: Box::pin(sleep_until(Instant::now())),
         lookup: None,
         check: None,
         releases,
@@ -134,6 +133,7 @@ impl Parts {
 impl Worker {
     /// Does all that needs no waiting. Returns `true` if further turns may be ready.
     fn step(&mut self, slice: &mut TimeSlice) -> bool {
+        self.engine.set_overlap(self.parts.shared.store.overlap());
         let (inputs, hints) = self.parts.inbox.take();
         for input in inputs {
             match input {
@@ -146,7 +146,9 @@ impl Worker {
                 Input::Notice(notice) => self.releases.take(&mut self.engine, notice),
             }
         }
-        shards().filter(|it| hints & (1 << it) != 0).for_each(|it| self.engine.hint(it));
+        if hints != 0 {
+            shards().filter(|it| hints & (1 << it) != 0).for_each(|it| self.engine.hint(it));
+        }
         // A cancelled turn stops before the next one of its actor starts.
         self.carry_out();
         self.releases.step(&mut self.engine, self.running.values().map(|(_, turn)| *turn));
@@ -166,9 +168,8 @@ impl Worker {
         if self.check.is_none() && self.engine.next_check() {
             self.check = self.parts.shared.cluster.as_ref().map(|it| it.granted(self.parts.kind));
         }
-        if let Some(call) = self.engine.next_call() {
-            let (shared, kind) = (self.parts.shared.clone(), self.parts.kind);
-            self.call = Some(Box::pin(async move { in_time(perform(&shared, kind, call)).await }));
+        while let Some((id, call)) = self.engine.next_call() {
+            self.calls.start(self.parts.shared.clone(), self.parts.kind, id, call);
         }
         self.carry_out();
         self.releases.finish(&self.engine);
@@ -179,25 +180,28 @@ impl Worker {
     /// Waits for the next event, unless there is more to do, and passes it to the engine.
     async fn wait(&mut self, has_more: bool) {
         let wake_at = self.releases.wake_at(self.engine.wake_at());
+        if self.timer.deadline() != wake_at {
+            self.timer.as_mut().reset(wake_at);
+        }
         let (mut result, mut turn) = (None, None);
         tokio::select! {
             biased;
             waiting = outcome(&mut self.lookup) => self.engine.looked_up(waiting),
             granted = outcome(&mut self.check) => self.engine.checked(&granted),
-            called = outcome(&mut self.call) => result = Some(called),
+            called = self.calls.next() => result = Some(called),
             Some(ended) = self.turns.join_next() => turn = Some(ended),
             () = self.parts.inbox.changed.notified() => {}
             () = async {}, if has_more => {}
-            () = sleep_until(wake_at) => {}
+            () = &mut self.timer => {}
         }
         let now = now(&self.parts.shared);
         self.engine.tick(now);
         self.announcer.tick(now.instant, self.setting.options.keep_events.is_some());
-        if let Some(result) = result {
-            if let (Some(call), Ok(reply)) = (self.engine.current_call(), &result) {
+        if let Some((id, result)) = result {
+            if let (Some(call), Ok(reply)) = (self.engine.call(id), &result) {
                 self.announcer.confirmed(call, reply);
             }
-            self.engine.called(result);
+            self.engine.called(id, result);
         }
         // A task fails only if it was cancelled, because a turn catches its panic.
         while let Some(ended) = turn.take().or_else(|| self.turns.try_join_next()) {
@@ -230,7 +234,7 @@ impl Worker {
         let lost = repeats.then(|| run(start.clone()));
         let is_mail = start.is_mail;
         let begun = if is_pure {
-            self.slow.run(&key, slow::method_of(&start.message), run(start))
+            self.slow.run(Subject::of(&start), run(start))
         } else {
             Err(Rest::Here(run(start)))
         };
@@ -278,11 +282,6 @@ async fn outcome<T>(call: &mut Option<BoxFuture<'_, T>>) -> T {
     let result = running.await;
     *call = None;
     result
-}
-
-async fn in_time<T>(call: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
-    let late = |_| Err(StoreError::Unknown(format!("no answer within {CALL_TIMEOUT:?}")));
-    timeout(CALL_TIMEOUT, call).await.unwrap_or_else(late)
 }
 
 fn now(shared: &Shared) -> Now {

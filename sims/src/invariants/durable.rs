@@ -3,6 +3,7 @@
 
 mod events;
 mod fairness;
+mod fences;
 mod mail;
 mod order;
 mod requests;
@@ -17,6 +18,7 @@ use umbel_durable::store::{Commit, Mail, Posted, State, Tables};
 
 use self::events::Events;
 use self::fairness::Fairness;
+use self::fences::Fences;
 use self::mail::{Controls, Mailbox};
 use self::order::Order;
 use self::requests::Requests;
@@ -36,6 +38,7 @@ pub(crate) struct Ledger {
     requests: Requests,
     order: Order,
     fairness: Fairness,
+    pub(crate) fences: Fences,
     pub(crate) controls: Controls,
     /// The id of the first message that a turn has sent, by the id of its own mail, the receiver and the message.
     ids: BTreeMap<(i64, Actor, Arc<str>), i64>,
@@ -122,6 +125,7 @@ impl Ledger {
                 }
                 self.running.insert(turn, Running { kind, place, state, since: now });
             }
+            Step::Fenced { shard, claim } => self.check_fence(kind, shard, claim),
             Step::Dropped { turn } => _ = self.running.remove(&turn),
             Step::Ended {
                 turn,
@@ -201,6 +205,7 @@ impl Ledger {
         (self.content, self.has_changed) = (content, true);
         self.histories.restore(tables);
         self.order.restore();
+        self.fences.restore();
     }
 
     /// Returns the violations since the last call, each with the name of its invariant.

@@ -22,7 +22,7 @@ use crate::world::World;
 pub(super) const NAME: &str = "durable";
 
 /// Returns a cluster of three nodes. In every fourth seed, two nodes each run all actors by themselves, and
-/// so fight for the shards. In every third seed, the store is restored twice.
+/// so fight for the shards. In every third seed, the store is restored twice. In two of eight, its calls race.
 pub(super) fn world(seed: u64) -> World {
     let are_rivals = seed % 4 == 3;
     let mut world = World::new(seed)
@@ -46,12 +46,19 @@ pub(super) fn world(seed: u64) -> World {
 
 async fn start(host: Host, seed: u64, is_alone: bool) -> Result<Node, StartError> {
     host.store().forbid_event(FORBIDDEN);
+    host.store().check_fences();
     let node = host.node().start().await?;
     let started = node.clone();
     tokio::spawn(async move {
         let work = async {
             let durables = persist(&host, || open(&host, &node, is_alone)).await;
-            persist(&host, || run(&host, &durables, seed)).await.work().await;
+            let branch = persist(&host, || run(&host, &durables, seed)).await;
+            if matches!(seed % 8, 5 | 7) {
+                host.store().make_uneven();
+                tokio::join!(branch.work(), branch.race());
+            } else {
+                branch.work().await;
+            }
         };
         tokio::select! {
             biased;

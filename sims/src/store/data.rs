@@ -54,6 +54,7 @@ impl Data {
     }
 
     pub(super) fn claim(&mut self, kind: &str, shards: &[u8], stamp: i64) -> Vec<Claimed> {
+        self.ledger.fences.claimed(kind, shards, stamp);
         self.tables.claim(kind, shards, stamp)
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use umbel_durable::StoreError::{self, Unavailable, Unknown};
+use umbel_durable::store::Overlap;
 
 use super::data::{Backup, Data};
 use crate::chance::Chance;
@@ -23,6 +24,9 @@ const WAY: Duration = Duration::from_millis(2);
 /// The same for one call in sixteen.
 const LONG_WAY: Duration = Duration::from_millis(25);
 
+/// The same for one call in six, if the store is uneven.
+const UNEVEN_WAY: Duration = Duration::from_millis(150);
+
 /// Time after which a call fails if its machine is cut from the store.
 const GIVES_UP: Duration = Duration::from_secs(2);
 
@@ -39,6 +43,8 @@ pub(crate) struct Server {
     /// The calls and answers in transit, by the time of their arrival and then in order.
     transit: BTreeMap<(Duration, u64), Packet>,
     sent: u64,
+    /// True if calls often overtake each other.
+    pub(super) is_uneven: bool,
     /// The random numbers of each machine.
     chances: BTreeMap<usize, Chance>,
     /// The faults, each with its end.
@@ -84,9 +90,20 @@ impl Server {
             claimants,
             transit,
             sent,
+            is_uneven: false,
             chances,
             faults,
             backups,
+        }
+    }
+
+    /// Returns the calls that may overlap. Some seeds stand for a busy PostgreSQL, some for SQLite, and some for a store of a user.
+    pub(super) fn overlap(&self) -> Overlap {
+        match self.seed % 11 {
+            6 | 7 => [Overlap::None, Overlap::Reads, Overlap::Commits][(self.sent % 3) as usize],
+            8 | 9 => Overlap::Reads,
+            10 => Overlap::None,
+            _ => Overlap::Commits,
         }
     }
 
@@ -207,8 +224,10 @@ impl Server {
             StoreFault::Slow { extra_ms, .. } => Duration::from_millis(*extra_ms),
             _ => Duration::ZERO,
         });
+        let is_uneven = self.is_uneven;
         let (extra, chance) = (extra.max().unwrap_or_default(), self.chance(machine));
         let most = if chance.one_in(16) { LONG_WAY } else { WAY };
+        let most = if is_uneven && chance.one_in(6) { UNEVEN_WAY } else { most };
         chance.between(Duration::from_micros(100), most + extra)
     }
 

@@ -141,6 +141,8 @@ fn every_mutant_of_durable_actors_is_caught_by_its_invariant() {
             Mutant::IgnoresGoneMail => (11, 12),
             // Only a cluster loses hints.
             Mutant::OnlyHints => (4, 2),
+            // In these seeds the calls of the store race.
+            Mutant::TrustsCommit | Mutant::ReadsMailEarly | Mutant::LoadsTwice => (7, 8),
             _ => (3, 4),
         };
         is_caught("durable", mutant, (first..500).step_by(step));

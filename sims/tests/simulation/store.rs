@@ -275,3 +275,15 @@ fn nodes_start_while_they_cannot_compare_their_databases_and_then_take_shards() 
         assert!(outcome.ok, "{outcome}");
     }
 }
+
+#[cfg(feature = "command")]
+#[test]
+fn the_scenario_of_durable_actors_has_reads_and_commits_beside_commits() {
+    let scenario = umbel_sims::Scenario::named("durable").expect("it is in the list");
+    let outcome = scenario.run_once(15, &umbel_sims::Options { faults: None, keep_lines: true });
+    assert!(outcome.ok, "{outcome}");
+    for call in ["a read beside a commit", "a commit beside a commit"] {
+        let count = outcome.lines.iter().filter(|it| it.contains(call)).count();
+        assert!(count >= 10, "{call}: {count}");
+    }
+}

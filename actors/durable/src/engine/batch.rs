@@ -6,16 +6,23 @@ use std::sync::Arc;
 use super::Engine;
 use super::actor::Job;
 use super::ending::{Change, Effects};
+use super::shard_set::ShardSet;
 use crate::ids;
 use crate::limits::millis;
+use crate::probe::Safeguard;
 use crate::request::Outcome;
-use crate::store::{Commit, EventRow, Forgotten, Mail, NewReceipt, Posted, Receipt, shard_of};
+use crate::store::{
+    Commit, EventRow, Forgotten, Mail, NewReceipt, Overlap, Posted, Receipt, shard_of,
+};
 
-/// Maximum number of turns in a call of the store.
+/// Maximum number of turns in a commit.
 pub(super) const BATCH_TURNS_MAX: usize = 1000;
 
 /// The length from which a commit takes no further turn.
 const BATCH_BYTES: usize = 4 << 20;
+
+/// The length from which it takes no further shard, if other commits can take those.
+const SPREAD_BYTES: usize = 1 << 20;
 
 /// A turn that waits for its commit, or for a check of its stamp if it writes nothing.
 pub(super) struct Done {
@@ -35,6 +42,14 @@ pub(super) struct Done {
     pub(super) failure: Option<Box<Mail>>,
     /// True if the next turn of an actor that is not pure waits for this one.
     pub(super) blocks: bool,
+}
+
+/// The first `len` pending turns of some shards.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Choice {
+    shards: ShardSet,
+    len: usize,
+    pub(super) writes: bool,
 }
 
 impl Done {
@@ -112,28 +127,106 @@ impl Done {
 }
 
 impl Engine {
-    /// Returns the number of pending turns that the next call takes.
-    pub(super) fn batch_len(&mut self) -> usize {
-        let most = self.unlocked_len().min(self.flight.turns_max);
-        let mut bytes = 0;
-        let fits = |done: &&Done| {
-            let has_room = bytes < BATCH_BYTES;
-            bytes += done.bytes();
-            has_room
-        };
-        self.pending.iter().take(most).take_while(fits).count()
+    /// Returns the shards that may have turns for the next commit.
+    pub(super) fn committable(&self) -> ShardSet {
+        if self.omits(Safeguard::CommitsApart) {
+            return self.pending_shards;
+        }
+        self.flights.free(self.pending_shards)
     }
 
-    pub(super) fn take_batch(&mut self, len: usize) -> Vec<Done> {
-        let batch: Vec<_> = self.pending.drain(..len).collect();
-        self.pending_bytes -= batch.iter().map(Done::bytes).sum::<usize>();
+    /// Returns whether the pending turns of those shards have at least this length.
+    pub(super) fn can_commit(&self, bytes: usize) -> bool {
+        let (open, mut sum) = (self.committable(), 0);
+        self.pending_bytes >= bytes
+            && self.pending.iter().filter(|it| open.contains(it.shard)).any(|done| {
+                sum += done.bytes();
+                sum >= bytes
+            })
+    }
+
+    /// Chooses the pending turns that the next call takes.
+    pub(super) fn choose_batch(&mut self) -> Choice {
+        let mut open = self.committable();
+        let most = if open.is_empty() { 0 } else { self.unlocked_len() };
+        let (mut choice, mut bytes) = (Choice::default(), 0);
+        for done in self.pending.iter().take(most) {
+            if !open.contains(done.shard) {
+                continue;
+            }
+            choice.shards.insert(done.shard);
+            choice.len += 1;
+            choice.writes |= done.writes();
+            bytes += done.bytes();
+            if bytes >= BATCH_BYTES || choice.len >= self.flights.turns_max {
+                break;
+            }
+            if bytes >= SPREAD_BYTES && self.overlap == Overlap::Commits {
+                open = choice.shards;
+            }
+        }
+        choice
+    }
+
+    pub(super) fn take_batch(&mut self, choice: Choice) -> Vec<Done> {
+        let (mut batch, mut passed) = (Vec::with_capacity(choice.len), Vec::new());
+        while batch.len() < choice.len
+            && let Some(done) = self.pending.pop_front()
+        {
+            if choice.shards.contains(done.shard) { batch.push(done) } else { passed.push(done) }
+        }
+        passed.into_iter().rev().for_each(|done| self.pending.push_front(done));
+        if !batch.is_empty() {
+            self.pending_bytes -= batch.iter().map(Done::bytes).sum::<usize>();
+            self.pending_shards = self.pending.iter().map(|it| it.shard).collect();
+        }
         batch
+    }
+
+    /// Lets turns wait for the next read. They write nothing, and have seen only committed rows.
+    pub(super) fn add_checks(&mut self, turns: impl IntoIterator<Item = Done>) {
+        for done in turns {
+            self.pending_bytes += done.bytes();
+            self.checks.push(done);
+        }
+    }
+
+    /// Takes the reads whose actors have no uncommitted turn left out of the next commit.
+    pub(super) fn free_reads(&mut self) {
+        if self.overlap == Overlap::None {
+            return;
+        }
+        let is_free = |done: &&Done| {
+            let actors = &self.shards[usize::from(done.shard)].actors;
+            done.is_handled
+                && !done.writes()
+                && actors.get(done.job.key()).is_some_and(|it| it.uncommitted == 0)
+        };
+        let free: BTreeSet<_> = self.pending.iter().filter(is_free).map(|it| it.turn).collect();
+        if !free.is_empty() {
+            let reads = self.take_pending(|it| free.contains(&it.turn));
+            self.add_checks(reads);
+        }
+    }
+
+    pub(super) fn take_checks(&mut self, leaves: impl Fn(&Done) -> bool) -> Vec<Done> {
+        let left: Vec<_> = self.checks.extract_if(.., |it| leaves(it)).collect();
+        self.pending_bytes -= left.iter().map(Done::bytes).sum::<usize>();
+        left
+    }
+
+    /// Takes the turns that are in no call, and for which `leaves` is true.
+    pub(super) fn take_unsent(&mut self, leaves: impl Fn(&Done) -> bool) -> Vec<Done> {
+        let mut left = self.take_checks(&leaves);
+        left.extend(self.take_pending(leaves));
+        left
     }
 
     /// Takes the pending turns for which `leaves` is true.
     pub(super) fn take_pending(&mut self, leaves: impl Fn(&Done) -> bool) -> VecDeque<Done> {
         let (left, kept): (VecDeque<_>, _) = self.pending.drain(..).partition(leaves);
         self.pending = kept;
+        self.pending_shards = self.pending.iter().map(|it| it.shard).collect();
         self.pending_bytes -= left.iter().map(Done::bytes).sum::<usize>();
         left
     }

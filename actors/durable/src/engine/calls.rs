@@ -1,16 +1,15 @@
-//! The one call of the store that is in progress, and the consequences of its result.
+//! The consequences of the result of a call of the store.
 
 use std::collections::BTreeSet;
-use std::mem::take;
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
 use umbel_actors::Backoff;
 
 use super::actor::Job;
 use super::batch::{BATCH_TURNS_MAX, Done};
 use super::ending::Ending;
+use super::flights::{Call, Flight, Reply};
+use super::locks::can_leave_out;
 use super::reading::heads_of;
 use super::shard::MOVING;
 use super::suspects::unfinished;
@@ -19,171 +18,39 @@ use crate::DurableError::{Failed, Unknown, Unreadable};
 use crate::limits::{LARGE_STATE_BYTES, reason};
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
-use crate::store::queues::{Erase, Erased, Heads, NewError, Part, Share};
-use crate::store::{
-    Claimed, Commit, Fence, NEVER, Posted, Read, Snapshot, StoreError, shard_of, shards,
-};
+use crate::store::queues::{Erase, Part};
+use crate::store::{Commit, Fence, NEVER, Posted, StoreError, shard_of, shards};
 
 /// The pauses between the calls during an outage.
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(20), Duration::from_millis(500));
 
-/// A call of the store.
-#[derive(Clone)]
-pub(crate) enum Call {
-    Claim { shards: Arc<[u8]>, stamp: i64 },
-    Read(Arc<Read>, Share),
-    Commit(Arc<Commit>),
-    Mark(Arc<[NewError]>),
-    Erase(Arc<Erase>),
-    Reserve { starts: u32, interval: Duration },
-}
-
-/// The result of a successful call.
-pub(crate) enum Reply {
-    Claimed(Vec<Claimed>),
-    /// The read of a store without queues.
-    Read(Snapshot),
-    Heads(Heads),
-    Erased(Erased),
-    /// The wait for the first start.
-    Reserved(Duration),
-    Done,
-}
-
-/// The state of the calls.
-#[derive(Default)]
-pub(super) struct Flight {
-    /// The call in progress, or the commit that is sent again after a pause.
-    call: Option<Call>,
-    pub(super) is_sent: bool,
-    /// The turns that end with that call.
-    pub(super) batch: Vec<Done>,
-    /// True if an earlier try of the commit has an unknown outcome, and so may still take effect.
-    is_in_doubt: bool,
-    /// The reason why the last call has failed.
-    pub(super) outage: Option<String>,
-    failures: u32,
-    pub(super) retry_at: Option<Instant>,
-    /// The number of turns in the next call. It is halved while the turn with a rejected value is sought.
-    pub(super) turns_max: usize,
-    /// True if the last call was a commit. Reads and commits alternate, so that neither starves.
-    has_committed: bool,
-    reads_again: bool,
-    /// True if the last call has prepared turns. Such calls alternate with the others.
-    has_prepared: bool,
-    /// The same for the steps of deletions.
-    has_erased: bool,
-    /// The time until which commits leave out the turns of locked actors.
-    pub(super) locked_until: Option<Instant>,
-}
-
-impl Flight {
-    pub(super) fn new() -> Self {
-        Self { turns_max: BATCH_TURNS_MAX, ..Self::default() }
-    }
-}
-
 impl Engine {
-    /// Returns the call that the shell must make now, if there is one.
-    pub(crate) fn next_call(&mut self) -> Option<Call> {
-        if self.flight.is_sent || self.flight.retry_at.is_some_and(|it| it > self.now.instant) {
-            return None;
-        }
-        if self.flight.call.is_none() {
-            self.flight.call = self.plan();
-        }
-        self.flight.is_sent = self.flight.call.is_some();
-        self.flight.call.clone()
-    }
-
-    /// Returns the call whose result is due.
-    pub(crate) fn current_call(&self) -> Option<&Call> {
-        self.flight.call.as_ref()
-    }
-
-    fn plan(&mut self) -> Option<Call> {
-        let shards = self.unclaimed();
-        if !shards.is_empty() {
-            return Some(Call::Claim { shards: shards.into(), stamp: self.draw().cast_signed() });
-        }
-        // A read would take the mark of a dropped turn for a crash.
-        if self.suspects.must_restore() {
-            return Some(Call::Mark(self.suspects.take_writes()));
-        }
-        let call = match self.flight.has_erased {
-            true => self.plan_work().or_else(|| self.plan_erasure().map(Call::Erase)),
-            false => self.plan_erasure().map(Call::Erase).or_else(|| self.plan_work()),
-        };
-        self.flight.has_erased = matches!(call, Some(Call::Erase(_)));
-        call
-    }
-
-    fn plan_work(&mut self) -> Option<Call> {
-        let call = match self.flight.has_prepared {
-            true => self.plan_turns().or_else(|| self.plan_preparation()),
-            false => self.plan_preparation().or_else(|| self.plan_turns()),
-        };
-        self.flight.has_prepared = matches!(call, Some(Call::Mark(_) | Call::Reserve { .. }));
-        call
-    }
-
-    /// Returns whether marks of a shard are on their way to a store that answers.
-    pub(super) fn writes_marks(&self, shard: u8) -> bool {
-        let sent = if let Some(Call::Mark(errors)) = &self.flight.call { &errors[..] } else { &[] };
-        let mut places = sent.iter().map(|it| &it.0).chain(self.suspects.unwritten());
-        self.flight.outage.is_none() && places.any(|it| it.shard == shard)
-    }
-
-    /// Returns the marks or the reservation for which turns wait.
-    fn plan_preparation(&mut self) -> Option<Call> {
-        if self.suspects.unwritten().next().is_some() {
-            return Some(Call::Mark(self.suspects.take_writes()));
-        }
-        let rate = self.rate.as_ref().filter(|_| {
-            self.ready.with_mail() > 0 && self.has_free_turn() && !self.isolation.is_closed()
-        })?;
-        let starts = rate.wanted(self.letters.count, self.now.instant)?;
-        Some(Call::Reserve { starts, interval: rate.interval })
-    }
-
-    /// Returns the next read or commit.
-    fn plan_turns(&mut self) -> Option<Call> {
-        let len = self.batch_len();
-        let writes = self.pending.iter().take(len).any(Done::writes);
-        if (!writes || take(&mut self.flight.has_committed))
-            && let Some(read) = self.plan_read(if writes { 0 } else { len })
-        {
-            return Some(Call::Read(read.into(), self.share()));
-        }
-        writes.then(|| {
-            let batch = self.take_batch(len);
-            let commit = self.commit_of(&batch);
-            (self.flight.batch, self.flight.has_committed) = (batch, true);
-            Call::Commit(commit.into())
-        })
-    }
-
-    /// Takes the result of the call in progress.
-    pub(crate) fn called(&mut self, result: Result<Reply, StoreError>) {
-        self.flight.is_sent = false;
-        let call = self.flight.call.take().expect("only a call in progress has a result");
-        match (&call, result) {
+    /// Takes the result of a call in progress.
+    pub(crate) fn called(&mut self, id: u64, result: Result<Reply, StoreError>) {
+        let mut flight = self.flights.remove(id);
+        let took = flight.sent_at.take().map(|it| self.now.instant - it);
+        self.flights.has_committed |= flight.is_commit();
+        self.flights.has_returned |= flight.is_main();
+        let is_probe = flight.is_probe;
+        match (&flight.call.clone(), result) {
             (Call::Claim { stamp, .. }, Ok(Reply::Claimed(shards))) => {
                 shards.into_iter().for_each(|claimed| self.claimed(claimed, *stamp));
             }
             (Call::Read(read, _), Ok(Reply::Read(snapshot))) => {
                 self.has_queues = false;
                 let heads = heads_of(read, snapshot);
-                // One more read before the commit skips the keys that have filled this one.
-                self.flight.reads_again = !heads.more.is_empty() && !self.flight.reads_again;
-                self.flight.has_committed |= self.flight.reads_again;
-                self.was_read(read, heads);
+                if flight.is_main() {
+                    // One more read before the commit skips the keys that have filled this one.
+                    self.flights.reads_again = !heads.more.is_empty() && !self.flights.reads_again;
+                    self.flights.has_committed |= self.flights.reads_again;
+                }
+                self.was_read(read, flight, heads);
             }
             (Call::Read(read, _), Ok(Reply::Heads(heads))) => {
                 self.has_queues = true;
-                self.was_read(read, heads);
+                self.was_read(read, flight, heads);
             }
-            (Call::Commit(commit), Ok(Reply::Done)) => self.committed(commit),
+            (Call::Commit(commit), Ok(Reply::Done)) => self.committed(commit, flight.batch),
             (Call::Mark(errors), Ok(Reply::Done) | Err(StoreError::Rejected(_))) => {
                 self.marked(errors)
             }
@@ -194,17 +61,22 @@ impl Engine {
                     rate.reserved(*starts, wait, self.now.instant, chance);
                 }
             }
-            (Call::Commit(_), Err(StoreError::Locked(keys))) if self.can_leave_out(&keys) => {
-                if self.flight.is_in_doubt {
+            (Call::Commit(_), Err(StoreError::Locked(keys)))
+                if can_leave_out(&flight.batch, &keys) =>
+            {
+                if flight.is_in_doubt {
                     // The earlier try may still take effect as a whole. Only a new claim prevents that.
-                    self.abandon_batch("a row is locked, after a commit whose outcome was lost");
+                    self.abandon_batch(
+                        flight.batch,
+                        "a row is locked, after a commit whose outcome was lost",
+                    );
                 } else {
-                    self.put_back();
+                    self.put_back(flight.batch);
                     self.locked(&keys);
                 }
             }
             (Call::Commit(_), Err(why @ (StoreError::Fenced { .. } | StoreError::Rejected(_)))) => {
-                self.refused(&why);
+                self.refused(flight, &why);
             }
             (Call::Erase(step), Ok(Reply::Erased(erased))) => self.erased(step, Ok(erased)),
             (Call::Erase(_), Err(StoreError::Fenced { shard })) => self.fenced(shard),
@@ -213,42 +85,48 @@ impl Engine {
                 Call::Erase(step),
                 Err(why @ (StoreError::Unavailable(_) | StoreError::Rejected(_))),
             ) if step.part != Part::Nothing => self.erased(step, Err(why)),
-            (_, Err(why)) => return self.failed(call, &why),
+            (_, Err(why)) => return self.failed(flight, &why),
             (_, Ok(_)) => unreachable!("the shell passes the result of the same call"),
         }
-        (self.flight.is_in_doubt, self.flight.failures, self.flight.retry_at) = (false, 0, None);
-        if self.flight.outage.take().is_some() {
+        self.flights.quickest = took.into_iter().chain(self.flights.quickest).min();
+        // An outage lasts while any call waits for its repetition.
+        if is_probe && self.flights.all.is_empty() {
+            (self.flights.outage, self.flights.failures, self.flights.retry_at) = (None, 0, None);
             self.note(Note::Recovered);
         }
     }
 
     /// Pauses after a call that has failed. A commit is then sent again as it is, until its outcome is known.
-    fn failed(&mut self, call: Call, why: &StoreError) {
-        self.flight.failures = self.flight.failures.saturating_add(1);
-        self.flight.retry_at = Some(self.now.instant + PAUSES.ceiling(self.flight.failures));
-        if self.flight.outage.replace(why.to_string()).is_none() {
+    fn failed(&mut self, mut flight: Flight, why: &StoreError) {
+        self.flights.quickest = None;
+        self.flights.failures = self.flights.failures.saturating_add(1);
+        self.flights.retry_at = Some(self.now.instant + PAUSES.ceiling(self.flights.failures));
+        if self.flights.outage.replace(why.to_string()).is_none() {
             self.note(Note::Outage(why.to_string()));
         }
         let is_malformed = matches!(why, StoreError::Malformed(_));
-        match &call {
+        match &flight.call {
             Call::Claim { shards, .. } => shards.iter().for_each(|it| self.doubt(*it)),
-            Call::Mark(_) => self.flight.call = Some(call),
+            Call::Mark(_) => self.flights.all.push(flight),
             Call::Reserve { .. } => {}
             Call::Erase(step) if is_malformed => self.lose(shard_of(&step.key), &why.to_string()),
             // The shard has one of two stamps. A step without rows settles that, and waits for no row.
             Call::Erase(step) => {
                 let step = Erase { part: Part::Nothing, ..Erase::clone(step) };
-                self.flight.call = Some(Call::Erase(step.into()));
+                self.flights.all.push(Flight::new(Call::Erase(step.into())));
             }
             Call::Read(read, _) => {
-                self.put_back();
+                let batch = self.keep_current(flight.batch);
+                self.add_checks(batch);
                 self.read_again(read, 0);
             }
             // A repetition would get the same result.
-            Call::Commit(_) if is_malformed => return self.abandon_batch(&why.to_string()),
+            Call::Commit(_) if is_malformed => {
+                return self.abandon_batch(flight.batch, &why.to_string());
+            }
             Call::Commit(_) => {
-                self.flight.is_in_doubt |= matches!(why, StoreError::Unknown(_));
-                self.flight.call = Some(call);
+                flight.is_in_doubt |= matches!(why, StoreError::Unknown(_));
+                self.flights.all.push(flight);
             }
         }
         if is_malformed {
@@ -262,15 +140,14 @@ impl Engine {
         for number in shards() {
             self.dismiss(number, |job| matches!(job, Job::Request(_)), &outcome);
         }
-        for done in self.take_pending(|_| true) {
+        for done in self.take_unsent(|_| true) {
             self.abandon(done, why, outcome.clone());
         }
     }
 
     /// Ends the turns of a commit that may have taken effect, and may still do so until the next claim.
-    fn abandon_batch(&mut self, why: &str) {
-        self.flight.is_in_doubt = false;
-        for done in take(&mut self.flight.batch) {
+    fn abandon_batch(&mut self, batch: Vec<Done>, why: &str) {
+        for done in batch {
             self.abandon(done, why, Outcome::Failed(Unknown(why.into())));
         }
     }
@@ -283,19 +160,21 @@ impl Engine {
         self.finish(done.job, outcome);
     }
 
-    fn committed(&mut self, commit: &Commit) {
+    fn committed(&mut self, commit: &Commit, batch: Vec<Done>) {
+        self.flights.committed(commit);
         for fence in &commit.shards {
             let shard = &mut self.shards[usize::from(fence.shard)];
             shard.version = fence.version;
             shard.held = shard.held.map(|_| Fence { stamp: commit.stamp, ..*fence });
         }
-        self.flight.turns_max = (self.flight.turns_max * 2).min(BATCH_TURNS_MAX);
+        self.flights.turns_max = (self.flights.turns_max * 2).min(BATCH_TURNS_MAX);
         self.note(Note::Committed(commit.turns.len()));
         for (key, state) in commit.states.iter().filter(|it| it.1.json.len() >= LARGE_STATE_BYTES) {
             self.note(Note::Large { key: key.clone(), bytes: state.json.len() });
         }
         self.announce(&commit.mail);
-        take(&mut self.flight.batch).into_iter().for_each(|done| self.confirm(done));
+        batch.into_iter().for_each(|done| self.confirm(done));
+        self.free_reads();
     }
 
     /// Lets the holders of new mail know of it.
@@ -307,9 +186,10 @@ impl Engine {
             if *kind != self.profile.kind || !shard.is_open() {
                 hints.extend((mail.due == 0).then_some((*kind, number)));
             } else if mail.due <= self.now.wall {
-                shard.wants_mail = true;
+                self.wants_mail.insert(number);
             } else {
                 shard.next_due = Some(shard.next_due.map_or(mail.due, |it| it.min(mail.due)));
+                self.timed.insert(number);
             }
         }
         self.outputs.extend(hints.into_iter().map(|(kind, shard)| Output::Hint(kind, shard)));
@@ -342,7 +222,8 @@ impl Engine {
         let key = done.job.key().clone();
         let actor = self.activate(&key);
         actor.uncommitted -= usize::from(done.blocks);
-        actor.is_locked &= !done.needs_rows();
+        // A read from before the locked turn shows nothing about the lock.
+        actor.is_locked &= !done.needs_rows() || !done.writes() && actor.uncommitted > 0;
         if let Some(id) = done.job.mail_id() {
             actor.admit(id);
         }
@@ -365,31 +246,38 @@ impl Engine {
         shard.tenure == done.tenure && shard.held.is_some()
     }
 
-    /// Returns the turns of a call that had no effect to the front of the pending ones.
-    fn put_back(&mut self) {
-        for done in take(&mut self.flight.batch).into_iter().rev() {
-            if self.is_current(&done) {
-                self.pending_bytes += done.bytes();
-                self.pending.push_front(done);
-            } else {
-                self.undone(done, MOVING);
-            }
+    /// Returns the turns of a commit that had no effect to the front of the pending ones.
+    fn put_back(&mut self, batch: Vec<Done>) {
+        for done in self.keep_current(batch).into_iter().rev() {
+            self.pending_bytes += done.bytes();
+            self.pending_shards.insert(done.shard);
+            self.pending.push_front(done);
         }
     }
 
-    fn refused(&mut self, why: &StoreError) {
-        let len = self.flight.batch.len();
-        if self.flight.is_in_doubt && !self.omits(Safeguard::DoubtStays) {
-            self.abandon_batch(&format!("{why}, after a commit whose outcome was lost"));
+    /// Ends the turns of lost shards in a call that had no effect, and returns the others.
+    fn keep_current(&mut self, batch: Vec<Done>) -> Vec<Done> {
+        let (current, lost): (Vec<_>, _) = batch.into_iter().partition(|it| self.is_current(it));
+        lost.into_iter().for_each(|done| self.undone(done, MOVING));
+        current
+    }
+
+    fn refused(&mut self, mut flight: Flight, why: &StoreError) {
+        let len = flight.batch.len();
+        if flight.is_in_doubt && !self.omits(Safeguard::DoubtStays) {
+            self.abandon_batch(
+                flight.batch,
+                &format!("{why}, after a commit whose outcome was lost"),
+            );
         } else if let StoreError::Fenced { shard } = why {
-            self.put_back();
+            self.put_back(flight.batch);
             self.fenced(*shard);
-        } else if let Some(done) = self.flight.batch.pop_if(|_| len == 1) {
-            self.flight.turns_max = BATCH_TURNS_MAX;
+        } else if let Some(done) = flight.batch.pop_if(|_| len == 1) {
+            self.flights.turns_max = BATCH_TURNS_MAX;
             self.rejected(done, why);
         } else {
-            self.flight.turns_max = len / 2;
-            self.put_back();
+            self.flights.turns_max = len / 2;
+            self.put_back(flight.batch);
         }
     }
 
@@ -400,8 +288,7 @@ impl Engine {
         }
         // The answer of an earlier tell with the same id may not be swept yet.
         if done.job.letter().is_some() && done.receipt.take().is_some() {
-            self.flight.batch.push(done);
-            return self.put_back();
+            return self.put_back(vec![done]);
         }
         let (key, why) = (done.job.key().clone(), Failed(reason(&why.to_string())));
         let later = self.take_pending(|it| *it.job.key() == key);
@@ -449,13 +336,12 @@ impl Engine {
 
     /// Drops mail from the memory, without a read before the next poll.
     fn lose_mail(&mut self, done: Done, why: &str) {
-        let shard = usize::from(done.shard);
-        let wants_mail = self.shards[shard].wants_mail;
+        let wants_mail = self.wants_mail;
         if let Some(mut mail) = done.failure {
             (mail.error, mail.due) = (Some(why.into()), self.now.wall);
             self.note(Note::Failed(*mail));
         }
         self.settle(done.job, Outcome::Later(String::new()));
-        self.shards[shard].wants_mail = wants_mail;
+        self.wants_mail = wants_mail;
     }
 }

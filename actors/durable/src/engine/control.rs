@@ -36,7 +36,7 @@ impl Engine {
                     |job| matches!(job, Job::Mail(_)),
                     &Outcome::Later(String::new()),
                 ),
-                (true, false) => shard.wants_mail = true,
+                (true, false) => self.wants_mail.insert(number),
                 _ => {}
             }
         }

@@ -10,7 +10,7 @@ use crate::DurableError::{self, IdReused};
 use crate::ids;
 use crate::probe::{Safeguard, Step};
 use crate::request::{Outcome, Position, Request};
-use crate::store::{Mail, NEVER, Posted, Receipt, State, shard_of};
+use crate::store::{Mail, NEVER, Overlap, Posted, Receipt, State, shard_of};
 
 /// The way in which a handler has ended.
 pub(crate) enum Ending {
@@ -70,7 +70,7 @@ impl Engine {
         let Some(actor) = self.actor(key) else { return };
         let Some((_, job)) = actor.running.take_if(|it| it.0 == turn) else { return };
         actor.permit = None;
-        self.running -= 1;
+        self.stopped(turn);
         self.conclude(turn, job, ending);
         self.advance(key);
     }
@@ -165,7 +165,7 @@ impl Engine {
         Done::new(turn, job, self.shards[usize::from(shard)].tenure, self.now.wall)
     }
 
-    /// Lets the next turns of the actor see an ended turn, and adds that to the next commit.
+    /// Lets the next turns of the actor see an ended turn, and adds that to the next commit or read.
     pub(super) fn queue_up(&mut self, mut done: Done) {
         self.observe(Step::Ended {
             turn: done.turn,
@@ -188,6 +188,8 @@ impl Engine {
         let holds = holds || is_tick && self.profile.options.catch_up;
         let actor = self.activate(done.job.key());
         actor.uncommitted += usize::from(done.blocks);
+        // A repetition may have seen the receipt of a tell, which `uncommitted` does not count.
+        let saw_committed = actor.uncommitted == 0 && done.is_handled;
         if let Some(state) = done.change.state() {
             actor.state = Some(state.cloned());
         }
@@ -216,6 +218,13 @@ impl Engine {
         if self.omits(safeguard) {
             self.answer_early(&mut done);
         }
+        if self.overlap != Overlap::None
+            && !done.writes()
+            && (saw_committed || self.omits(Safeguard::ReadFollowsWrites))
+        {
+            return self.add_checks([done]);
+        }
+        self.pending_shards.insert(done.shard);
         self.pending_bytes += done.bytes();
         self.pending.push_back(done);
     }

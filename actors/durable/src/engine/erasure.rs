@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::Engine;
 use super::actor::Job;
+use super::flights::{Call, Flight};
 use crate::DurableError::{self, Unknown};
 use crate::request::{Outcome, Scope};
 use crate::store::queues::{Erase, Erased, Part};
@@ -58,15 +59,16 @@ impl Engine {
     }
 
     /// Returns the next step of a deletion whose actor has no pending turn, and moves that deletion to the front.
-    pub(super) fn plan_erasure(&mut self) -> Option<Arc<Erase>> {
-        let is_ready =
-            |it: &Erasure| self.pending.iter().all(|done| done.job.key() != it.job.key());
+    pub(super) fn plan_erasure(&mut self) -> Option<Flight> {
+        let is_ready = |it: &Erasure| {
+            self.pending.iter().chain(&self.checks).all(|done| done.job.key() != it.job.key())
+        };
         let first =
-            self.erasures.iter().position(is_ready).filter(|_| self.flight.outage.is_none())?;
+            self.erasures.iter().position(is_ready).filter(|_| self.flights.outage.is_none())?;
         self.erasures.rotate_left(first);
         let fresh = self.draw().cast_signed();
         let Erasure { job, scope, parts, after, .. } = self.erasures.front()?;
-        Some(Arc::new(Erase {
+        let step = Erase {
             kind: self.profile.kind,
             key: job.key().clone(),
             stamp: self.shards[usize::from(shard_of(job.key()))].held?.stamp,
@@ -75,7 +77,8 @@ impl Engine {
             which: if let Scope::Mail(which) = scope { *which } else { Which::All },
             after: *after,
             rows_max: STEP_ROWS,
-        }))
+        };
+        Some(Flight::new(Call::Erase(Arc::new(step))))
     }
 
     /// Takes the result of a step whose outcome is known.
@@ -127,8 +130,8 @@ impl Engine {
             }
         }
         self.drop_letters(&key);
-        let shard = &mut self.shards[usize::from(shard_of(&key))];
-        (shard.wants_mail, shard.wants_lookup) = (true, true);
+        self.wants_mail.insert(shard_of(&key));
+        self.wants_lookup.insert(shard_of(&key));
         self.settle(job, outcome);
         self.advance(&key);
     }

@@ -10,15 +10,15 @@ use super::{Engine, Note};
 /// The time after which such turns are in a commit again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Engine {
-    /// Returns whether the commit in progress can leave out turns of these keys.
-    pub(super) fn can_leave_out(&self, keys: &[Arc<str>]) -> bool {
-        self.flight.batch.iter().any(|it| it.needs_rows() && keys.contains(it.job.key()))
-    }
+/// Returns whether the commit of a batch can leave out turns of these keys.
+pub(super) fn can_leave_out(batch: &[Done], keys: &[Arc<str>]) -> bool {
+    batch.iter().any(|it| it.needs_rows() && keys.contains(it.job.key()))
+}
 
+impl Engine {
     /// Lets the pending turns of these keys wait.
     pub(super) fn locked(&mut self, keys: &[Arc<str>]) {
-        self.flight.locked_until = Some(self.now.instant + RETRY_INTERVAL);
+        self.flights.locked_until = Some(self.now.instant + RETRY_INTERVAL);
         for key in keys {
             let waits = self.pending.iter().any(|it| it.needs_rows() && it.job.key() == key);
             if let Some(actor) = self.actor(key).filter(|it| waits && !it.is_locked) {
@@ -32,7 +32,7 @@ impl Engine {
 
     /// Moves the pending turns that wait for a lock to the back, and returns the number of the others.
     pub(super) fn unlocked_len(&mut self) -> usize {
-        if self.flight.locked_until.is_none_or(|it| it <= self.now.instant) {
+        if self.flights.locked_until.is_none_or(|it| it <= self.now.instant) {
             return self.pending.len();
         }
         let waits = |done: &Done| done.is_locked(&self.shards[usize::from(done.shard)]);

@@ -18,14 +18,18 @@ impl Engine {
     /// Returns the lookup that the shell must make now, if there is one.
     pub(crate) fn next_lookup(&mut self) -> Option<Lookup> {
         // The call in progress mostly brings the mail, or commits its turn.
-        if self.flight.is_sent || !self.sought.is_empty() {
+        let waits = !take(&mut self.flights.has_returned)
+            && self.flights.main().any(|it| it.sent_at.is_some());
+        if waits || !self.sought.is_empty() {
             return None;
         }
-        for shard in &mut self.shards {
+        for number in self.wants_lookup.iter() {
+            let shard = &mut self.shards[usize::from(number)];
             // Before the claim, the former holder could still take mail that a lookup has found.
-            if shard.held.is_none() || !take(&mut shard.wants_lookup) {
+            if shard.held.is_none() {
                 continue;
             }
+            self.wants_lookup.remove(number);
             for (key, actor) in &mut shard.actors {
                 let unsought = actor.deferred.iter_mut().filter_map(|job| match job {
                     Job::Request(asked) => asked.unsought.take(),

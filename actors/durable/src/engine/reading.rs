@@ -5,7 +5,9 @@ use std::mem::take;
 use std::sync::Arc;
 
 use super::actor::Job;
+use super::flights::{Call, Flight};
 use super::shard::MOVING;
+use super::shard_set::ShardSet;
 use super::{Engine, Load};
 use crate::probe::Safeguard;
 use crate::request::Outcome;
@@ -29,54 +31,103 @@ const ACTOR_MAIL_BYTES: usize = 64 << 10;
 const READY_MAX: usize = 1024;
 
 impl Engine {
-    /// Returns the next read, if anything needs one. It confirms this number of pending turns.
-    pub(super) fn plan_read(&mut self, turns: usize) -> Option<Read> {
-        let mut read = Read {
-            kind: self.profile.kind,
-            now: self.now.wall,
-            mail_max: MAIL_MAX,
-            ..Read::default()
+    /// Returns the next read, if anything needs one.
+    pub(super) fn plan_read(&mut self) -> Option<Flight> {
+        let mut read = self.empty_read();
+        let only_pauses = self.wants_only_pauses();
+        // A read beside a commit misses the pauses in that one's shards.
+        self.wants_pauses &= self.flights.main().next().is_some();
+        let wanted = match self.has_room() {
+            true => self.wants_mail,
+            false if only_pauses => ShardSet::ALL,
+            false => ShardSet::default(),
         };
-        self.flight.batch = self.take_batch(turns);
-        let mut stamps: BTreeSet<_> = self.flight.batch.iter().map(|done| done.shard).collect();
-        while read.states.len() + read.receipts.len() < ROWS
-            && let Some(key) = self.unread.pop_front()
-        {
-            let Some(actor) = self.actor(&key).filter(|it| it.is_unread) else { continue };
-            actor.is_unread = false;
-            read.states.extend(actor.lacks_state().then(|| key.clone()));
-            read.receipts.extend(actor.unread_ids().map(|id| (key.clone(), id.clone())));
-            stamps.insert(shard_of(&key));
-        }
-        // During an outage no turn starts, so only a read can show its end.
-        let has_room = !self.letters.is_full() && self.ready.with_mail() < READY_MAX;
-        let is_probing = self.flight.outage.is_some();
-        let only_pauses = take(&mut self.wants_pauses) && !has_room;
-        for number in shards() {
-            let shard = &mut self.shards[usize::from(number)];
-            let is_held = shard.takes_mail() && shard.held.is_some();
-            if is_held && (only_pauses || has_room && take(&mut shard.wants_mail)) {
+        for number in self.readable(wanted).iter() {
+            let shard = &self.shards[usize::from(number)];
+            let takes_mail = shard.held.is_some() && shard.takes_mail();
+            if takes_mail {
                 let busy =
                     shard.actors.iter().filter(|(_, actor)| actor.letters + actor.erasures > 0);
                 read.skipped.extend(busy.map(|(key, _)| key.clone()));
                 read.mail.push(number);
             }
-            stamps.extend((is_probing && shard.held.is_some()).then_some(number));
+            // A claim is always followed by a read.
+            if takes_mail && !only_pauses || shard.held.is_none() {
+                self.wants_mail.remove(number);
+            }
         }
-        stamps.extend(&read.mail);
+        let stamps = read.mail.iter().copied().collect();
         if only_pauses {
             // A store reports pauses with mail, so this reads as little as it can, and drops it.
             read.mail.truncate(1);
             read.mail_max = 1;
         }
-        if stamps.is_empty() && !is_probing {
+        if !read.mail.is_empty() {
+            // If the mail is too long for one read, each shard is the first one equally often.
+            let first = self.draw() as usize % read.mail.len();
+            read.mail.rotate_left(first);
+        }
+        self.complete_read(read, stamps)
+    }
+
+    pub(super) fn plan_read_without_mail(&mut self) -> Option<Flight> {
+        self.complete_read(self.empty_read(), ShardSet::default())
+    }
+
+    /// Returns those of some shards whose mail can be read. A commit in progress may delete reminders.
+    pub(super) fn readable(&self, shards: ShardSet) -> ShardSet {
+        if self.omits(Safeguard::MailWaitsForCommit) { shards } else { self.flights.free(shards) }
+    }
+
+    pub(super) fn wants_only_pauses(&self) -> bool {
+        self.wants_pauses && !self.has_room()
+    }
+
+    fn has_room(&self) -> bool {
+        !self.letters.is_full() && self.ready.with_mail() < READY_MAX
+    }
+
+    fn empty_read(&self) -> Read {
+        Read { kind: self.profile.kind, now: self.now.wall, mail_max: MAIL_MAX, ..Read::default() }
+    }
+
+    /// Adds the states, the receipts and the stamps for which actors wait. Returns `None` if the read has no use.
+    fn complete_read(&mut self, mut read: Read, mut stamps: ShardSet) -> Option<Flight> {
+        let mut batch = Vec::new();
+        // An actor cannot change a row before it has read it. So with one such read at a time, no result is stale.
+        if !self.flights.reads_actors() || self.omits(Safeguard::LoadsInTurn) {
+            batch = self.take_checks(|_| true);
+            batch.iter().for_each(|done| stamps.insert(done.shard));
+            let rows = |read: &Read| read.states.len() + read.receipts.len();
+            while rows(&read) < ROWS
+                && let Some(key) = self.unread.pop_front()
+            {
+                let Some(actor) = self.actor(&key).filter(|it| it.is_unread) else { continue };
+                actor.is_unread = false;
+                let before = rows(&read);
+                read.states.extend(actor.lacks_state().then(|| key.clone()));
+                read.receipts.extend(actor.unread_ids().map(|id| (key.clone(), id.clone())));
+                if rows(&read) > before {
+                    stamps.insert(shard_of(&key));
+                }
+            }
+        }
+        // During an outage no turn starts, so only a read can show its end.
+        if self.flights.outage.is_some() {
+            stamps = shards().filter(|it| self.shards[usize::from(*it)].held.is_some()).collect();
+        } else if stamps.is_empty() {
             return None;
         }
-        // If the mail is too long for one read, each shard is the first one equally often.
-        let first = self.draw() as usize % read.mail.len().max(1);
-        read.mail.rotate_left(first);
-        read.stamps = stamps.into_iter().collect();
-        Some(read)
+        read.stamps = stamps.iter().collect();
+        Some(Flight::with_turns(Call::Read(read.into(), self.share()), batch))
+    }
+
+    /// Returns whether a shard's stamp is from before or after a commit of this holder that overlaps a read.
+    fn is_own_stamp(&self, read: &Flight, shard: u8, stamp: i64) -> bool {
+        (self.flights.writes_stamp(stamp) || read.replaced.contains(&(shard, stamp)))
+            && !self.omits(Safeguard::KnowsOwnStamps)
+            || self.omits(Safeguard::ChecksBesideCommit)
+                && !self.flights.free(ShardSet::ALL).contains(shard)
     }
 
     /// Returns the part of a read that one actor may take.
@@ -94,18 +145,24 @@ impl Engine {
         Share { rows_max, bytes, in_order: self.profile.options.in_order }
     }
 
-    pub(super) fn was_read(&mut self, read: &Read, Heads { snapshot, more, paused }: Heads) {
+    pub(super) fn was_read(
+        &mut self,
+        read: &Read,
+        flight: Flight,
+        Heads { snapshot, more, paused }: Heads,
+    ) {
         let complete = snapshot.mail.len().saturating_sub(usize::from(is_cut(&snapshot)));
         let mut is_valid = [false; SHARDS];
         for (number, stamp) in read.stamps.iter().copied().zip(snapshot.stamps) {
-            match self.shards[usize::from(number)].held {
-                Some(held) if Some(held.stamp) == stamp => is_valid[usize::from(number)] = true,
-                Some(_) => self.fenced(number),
-                None => {}
+            let Some(held) = self.shards[usize::from(number)].held else { continue };
+            if stamp.is_some_and(|it| it == held.stamp || self.is_own_stamp(&flight, number, it)) {
+                is_valid[usize::from(number)] = true;
+            } else {
+                self.fenced(number);
             }
         }
         let is_valid = |shard: u8| is_valid[usize::from(shard)];
-        for done in take(&mut self.flight.batch) {
+        for done in flight.batch {
             if is_valid(done.shard) { self.confirm(done) } else { self.undone(done, MOVING) }
         }
         for (key, state) in read.states.iter().zip(snapshot.states) {
@@ -128,8 +185,9 @@ impl Engine {
             }
         }
         for number in more {
-            let shard = &mut self.shards[usize::from(number)];
-            shard.wants_mail |= !shard.defers_mail();
+            if !self.shards[usize::from(number)].defers_mail() {
+                self.wants_mail.insert(number);
+            }
         }
         self.drop_paused(&paused.into_iter().collect());
         self.read_again(read, complete);
@@ -151,8 +209,11 @@ impl Engine {
     }
 
     fn drop_paused(&mut self, keys: &BTreeSet<Arc<str>>) {
+        if keys.is_empty() {
+            return;
+        }
         let is_paused = |key: &str| keys.contains(ALL_KEYS) || keys.contains(key);
-        for number in shards().filter(|_| !keys.is_empty()) {
+        for number in shards() {
             let leaves = |job: &Job| job.letter().is_some() && is_paused(job.key());
             self.dismiss(number, leaves, &Outcome::Later(String::new()));
         }
@@ -160,6 +221,7 @@ impl Engine {
 
     fn receive(&mut self, number: u8, Mailbox { mut timed, plain, next_due }: Mailbox) {
         self.shards[usize::from(number)].next_due = next_due;
+        self.timed.insert(number);
         if self.omits(Safeguard::FiresLate) {
             timed.retain(|it| it.mail.due + 2000 > self.now.wall);
         }

@@ -39,9 +39,13 @@ impl Engine {
         self.requests.add(&request.message);
         self.watch(until);
         let unsought = request.after;
-        let shard = &mut self.shards[usize::from(shard_of(&key))];
-        shard.wants_lookup |= unsought.is_some();
-        shard.wants_mail |= unsought.is_some() && shard.defers_mail();
+        if unsought.is_some() {
+            let number = shard_of(&key);
+            self.wants_lookup.insert(number);
+            if self.shards[usize::from(number)].defers_mail() {
+                self.wants_mail.insert(number);
+            }
+        }
         self.activate(&key).push(Job::Request(Asked {
             request,
             until,
@@ -78,11 +82,11 @@ impl Engine {
     pub(super) fn expire(&mut self) {
         let (now, mut next) = (self.now.instant, None::<Instant>);
         for number in shards() {
-            if self.flight.outage.is_none() && self.shards[usize::from(number)].held.is_some() {
+            if self.flights.outage.is_none() && self.shards[usize::from(number)].held.is_some() {
                 let is_behind = |job: &Job| matches!(job, Job::Request(it) if it.request.after.is_some() && it.until <= now);
                 self.dismiss(number, is_behind, &Outcome::Later(BEHIND_TELLS.into()));
             }
-            let why = match (&self.flight.outage, &self.shards[usize::from(number)].held) {
+            let why = match (&self.flights.outage, &self.shards[usize::from(number)].held) {
                 (Some(why), _) => why,
                 (None, None) => "the holder has not claimed the actor in time",
                 (None, Some(_)) => "the actor or its database was busy until the deadline",

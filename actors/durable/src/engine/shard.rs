@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use super::actor::{Actor, Job};
 use super::{Engine, Note};
 use crate::DurableError::Unavailable;
-use crate::probe::Safeguard;
+use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
-use crate::store::{Claimed, Fence, shards};
+use crate::store::{Claimed, Fence};
 
 /// The shortest pause before a fenced holder claims again. The longest is twice as long.
 const CLAIM_PAUSE_MS: u64 = 250;
@@ -37,12 +37,11 @@ pub(super) struct Shard {
     pub(super) tenure: u64,
     /// The last version that the store has confirmed to this node.
     pub(super) version: i64,
+    /// The stamp of the last claim.
+    claim: i64,
     /// The wall clock at the last claim.
     pub(super) claimed_at: i64,
     pub(super) actors: BTreeMap<Arc<str>, Actor>,
-    pub(super) wants_mail: bool,
-    /// True if an ask was deferred since the last lookup began.
-    pub(super) wants_lookup: bool,
     pub(super) next_due: Option<i64>,
 }
 
@@ -76,6 +75,7 @@ impl Engine {
         (shard.is_granted, shard.leaves_at) = (true, None);
         shard.is_draining = false;
         shard.claims_at = shard.held.is_none().then_some(self.now.instant);
+        self.timed.insert(number);
         self.doubted &= !(1 << number);
     }
 
@@ -105,6 +105,7 @@ impl Engine {
             return;
         }
         (shard.leaves_at, shard.claims_at) = (Some(self.now.instant + within), None);
+        self.timed.insert(number);
         self.dismiss(number, |_| true, &Outcome::Later(MOVING.into()));
     }
 
@@ -127,7 +128,7 @@ impl Engine {
 
     /// Notes that a shard may have new mail.
     pub(crate) fn hint(&mut self, number: u8) {
-        self.shards[usize::from(number)].wants_mail = true;
+        self.wants_mail.insert(number);
     }
 
     /// Ends the waiting jobs of a shard for which `leaves` is true.
@@ -147,13 +148,16 @@ impl Engine {
 
     /// Drops a shard whose stamp is no longer known.
     pub(super) fn fenced(&mut self, number: u8) {
-        if self.shards[usize::from(number)].is_open() {
+        let shard = &self.shards[usize::from(number)];
+        // A read and a commit can both find the same loss.
+        if shard.is_open() && shard.held.is_some() {
+            self.observe(Step::Fenced { shard: number, claim: shard.claim });
             self.note(Note::Fenced { shard: number });
         }
         self.lose(number, "another holder has claimed the actor, or the database went back");
     }
 
-    /// Drops the memory of a shard. Its turns in the call in progress end with that call.
+    /// Drops the memory of a shard. Its turns in a call in progress end with that call.
     pub(super) fn lose(&mut self, number: u8, why: &str) {
         let pause = Duration::from_millis(CLAIM_PAUSE_MS + self.draw() % CLAIM_PAUSE_MS);
         let (claims, forgets) =
@@ -162,6 +166,7 @@ impl Engine {
         let shard = &mut self.shards[usize::from(number)];
         (shard.held, shard.next_due) = (None, None);
         shard.claims_at = (shard.is_open() && claims).then(|| self.now.instant + pause);
+        self.timed.insert(number);
         shard.tenure += u64::from(forgets);
         for actor in take(&mut shard.actors).into_values() {
             if let Some((turn, job)) = actor.running {
@@ -173,7 +178,7 @@ impl Engine {
             }
         }
         self.lose_erasures(number, why);
-        for done in self.take_pending(|done| done.shard == number) {
+        for done in self.take_unsent(|done| done.shard == number) {
             self.undone(done, why);
         }
     }
@@ -208,11 +213,11 @@ impl Engine {
     }
 
     /// Returns the shards whose time for a claim has come.
-    pub(super) fn unclaimed(&self) -> Vec<u8> {
+    pub(super) fn unclaimed(&self) -> impl Iterator<Item = u8> {
         let is_due = |it: &u8| {
             self.shards[usize::from(*it)].claims_at.is_some_and(|at| at <= self.now.instant)
         };
-        shards().filter(is_due).filter(|it| self.doubted & (1 << it) == 0).collect()
+        self.timed.iter().filter(is_due).filter(|it| self.doubted & (1 << it) == 0)
     }
 
     pub(super) fn claimed(
@@ -224,7 +229,8 @@ impl Engine {
         let known = std::mem::replace(&mut shard.version, version);
         if shard.is_open() {
             shard.held = Some(Fence { shard: number, stamp, version, events });
-            (shard.claims_at, shard.wants_mail) = (None, true);
+            (shard.claims_at, shard.claim) = (None, stamp);
+            self.wants_mail.insert(number);
             shard.claimed_at = self.now.wall;
             for key in shard.actors.keys().cloned().collect::<Vec<_>>() {
                 self.advance(&key);

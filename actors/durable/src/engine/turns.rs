@@ -12,11 +12,15 @@ use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
 use crate::store::{Mail, State, Waiting, shard_of};
 
-/// The length of the ended turns from which no further one starts until they are committed.
+/// The length of the ended turns from which no further one starts until they are committed. Pure turns
+/// on large states count from their start, because they may wait for a thread.
 const PENDING_BYTES_MAX: usize = 16 << 20;
 
 /// The same for the states of one actor, whose commit may have to wait for a lock.
 const ACTOR_PENDING_BYTES_MAX: usize = 4 << 20;
+
+/// The length from which a state is large.
+const LARGE_BYTES: usize = 16 << 10;
 
 /// The list of the actors with an ask, or with mail that has passed all limits and is marked.
 const URGENT: usize = 0;
@@ -57,6 +61,13 @@ pub(crate) struct Start {
     pub(crate) reminder: Option<Arc<str>>,
 }
 
+impl Start {
+    /// Returns the length of the state, if that is large.
+    pub(crate) fn large_bytes(&self) -> Option<usize> {
+        Some(self.state.as_ref()?.json.len()).filter(|it| *it >= LARGE_BYTES)
+    }
+}
+
 impl Ready {
     /// Returns the number of actors whose mail waits for a free turn.
     pub(super) fn with_mail(&self) -> usize {
@@ -88,8 +99,8 @@ impl Engine {
 
     pub(super) fn has_free_turn(&self) -> bool {
         self.running < self.profile.options.concurrency
-            && self.pending_bytes < PENDING_BYTES_MAX
-            && self.flight.outage.is_none()
+            && self.pending_bytes + self.running_bytes < PENDING_BYTES_MAX
+            && self.flights.outage.is_none()
     }
 
     /// Returns whether the limits of the kind and of the process let further mail start.
@@ -187,6 +198,10 @@ impl Engine {
             is_pure,
         });
         self.running += 1;
+        if let Some(bytes) = start.large_bytes().filter(|_| is_pure) {
+            self.large_turns.insert(turn, bytes);
+            self.running_bytes += bytes;
+        }
         if let Some(letter) = job.letter() {
             self.suspects.starting.remove(&letter.place());
         }
@@ -198,6 +213,12 @@ impl Engine {
         (actor.began, actor.was_asked) = (now, !start.is_mail);
         (actor.running, actor.permit) = (Some((turn, job)), permit);
         start
+    }
+
+    /// Counts the end of a handler.
+    pub(super) fn stopped(&mut self, turn: u64) {
+        self.running -= 1;
+        self.running_bytes -= self.large_turns.remove(&turn).unwrap_or_default();
     }
 
     /// Takes the next steps of an actor that need no handler, and lists it for the one that it waits for.

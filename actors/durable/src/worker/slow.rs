@@ -4,18 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use umbel_actors::__private::rendezvous::place;
 
-use crate::engine::Ending;
+use crate::engine::{Ending, Start};
 use crate::runner::Attempt;
 
 /// The length from which a turn is slow. Under a paused clock, none is.
 const SLOW: Duration = Duration::from_millis(10);
 
-/// Maximum number of a kind's turns on other threads. Further ones run on the worker's.
+/// Maximum number of a kind's slow turns on other threads. Further ones run on the worker's.
 const THREADS_MAX: usize = 16;
 
 /// The time for which a key then counts as slow. Quick turns may come between its slow ones.
@@ -24,9 +27,16 @@ const SLOW_FOR: Duration = Duration::from_secs(1);
 /// Maximum number of slow keys, and of slow methods.
 const KEYS_MAX: usize = 1024;
 
-/// The slow turns of a kind. Each turn on another thread has a clone.
-#[derive(Clone, Default)]
-pub(super) struct SlowTurns(Arc<Mutex<Seen>>);
+/// The length from which a turn on a large state costs more than its way to another thread.
+const COSTLY: Duration = Duration::from_micros(200);
+
+/// The slow turns of a kind.
+pub(super) struct SlowTurns {
+    seen: Arc<Mutex<Seen>>,
+    threads: Arc<Semaphore>,
+    /// The permits for costly turns. Those only compute, so more threads than the runtime has would gain nothing.
+    cores: Arc<Semaphore>,
+}
 
 #[derive(Default)]
 struct Seen {
@@ -34,12 +44,31 @@ struct Seen {
     keys: BTreeMap<Arc<str>, Instant>,
     /// The hashes of the methods whose last turn was slow.
     methods: BTreeSet<u64>,
+    /// The hashes of the methods whose last turn on a large state was costly.
+    costly: BTreeSet<u64>,
+}
+
+/// The facts from which the length of a turn is predicted.
+pub(super) struct Subject {
+    key: Arc<str>,
+    method: u64,
+    is_large: bool,
 }
 
 /// The part of a turn that its task waits for.
 pub(super) enum Rest {
     Here(Attempt),
-    Thread(JoinHandle<Result<Ending, Attempt>>),
+    Thread(BoxFuture<'static, Result<Ending, Attempt>>),
+}
+
+impl Subject {
+    pub(super) fn of(start: &Start) -> Self {
+        Self {
+            key: start.key.clone(),
+            method: method_of(&start.message),
+            is_large: start.large_bytes().is_some(),
+        }
+    }
 }
 
 impl Rest {
@@ -48,10 +77,8 @@ impl Rest {
         let turn = match self {
             Self::Here(turn) => turn,
             Self::Thread(thread) => match thread.await {
-                Ok(Ok(ending)) => return ending,
-                Ok(Err(turn)) => turn,
-                // A turn catches its panic, so the runtime stops.
-                Err(_) => std::future::pending().await,
+                Ok(ending) => return ending,
+                Err(turn) => turn,
             },
         };
         turn.finish(within).await
@@ -59,42 +86,78 @@ impl Rest {
 }
 
 impl SlowTurns {
-    /// Runs a pure turn as far as it needs no waiting, or returns it as a turn that waits for another thread.
-    pub(super) fn run(
-        &self,
-        key: &Arc<str>,
-        method: u64,
-        mut turn: Attempt,
-    ) -> Result<Ending, Rest> {
-        let seen = self.0.lock();
-        let is_slow = seen.methods.contains(&method)
-            || seen.keys.get(key).is_some_and(|it| it.elapsed() < SLOW_FOR);
-        drop(seen);
-        if !is_slow || Arc::strong_count(&self.0) > THREADS_MAX {
-            return self.timed(key, method, &mut turn).ok_or(Rest::Here(turn));
+    pub(super) fn new() -> Self {
+        let cores = Handle::current().metrics().num_workers().clamp(2, THREADS_MAX);
+        Self {
+            seen: Arc::default(),
+            threads: Semaphore::new(THREADS_MAX).into(),
+            cores: Semaphore::new(cores).into(),
         }
-        let (slow, key) = (self.clone(), key.clone());
-        Err(Rest::Thread(spawn_blocking(move || slow.timed(&key, method, &mut turn).ok_or(turn))))
     }
 
-    fn timed(&self, key: &Arc<str>, method: u64, turn: &mut Attempt) -> Option<Ending> {
-        let began = Instant::now();
-        let ending = turn.try_finish();
-        let mut seen = self.0.lock();
-        if began.elapsed() < SLOW {
-            seen.methods.remove(&method);
-            return ending;
+    /// Runs a pure turn as far as it needs no waiting, or returns it as a turn that waits for another thread.
+    pub(super) fn run(&self, subject: Subject, turn: Attempt) -> Result<Ending, Rest> {
+        let seen = self.seen.lock();
+        let is_slow = seen.methods.contains(&subject.method)
+            || seen.keys.get(&subject.key).is_some_and(|it| it.elapsed() < SLOW_FOR);
+        let is_costly = subject.is_large && seen.costly.contains(&subject.method);
+        drop(seen);
+        let permit = if is_slow { self.threads.clone().try_acquire_owned().ok() } else { None };
+        if permit.is_none() && !is_costly {
+            return timed(&self.seen, subject, turn).map_err(Rest::Here);
         }
-        if seen.keys.len().max(seen.methods.len()) >= KEYS_MAX {
-            *seen = Seen::default();
+        let (seen, cores) = (self.seen.clone(), self.cores.clone());
+        Err(Rest::Thread(Box::pin(async move {
+            let permit = match permit {
+                Some(permit) => permit,
+                None => cores.acquire_owned().await.expect("the semaphore is never closed"),
+            };
+            let thread = spawn_blocking(move || {
+                let _permit = permit;
+                timed(&seen, subject, turn)
+            });
+            match thread.await {
+                Ok(result) => result,
+                // A turn catches its panic, so the runtime stops.
+                Err(_) => std::future::pending().await,
+            }
+        })))
+    }
+}
+
+/// Runs a turn as far as it needs no waiting, and notes its length.
+fn timed(seen: &Mutex<Seen>, subject: Subject, mut turn: Attempt) -> Result<Ending, Attempt> {
+    let began = Instant::now();
+    let ending = turn.try_finish();
+    let took = began.elapsed();
+    seen.lock().note(subject, took);
+    ending.ok_or(turn)
+}
+
+impl Seen {
+    fn note(&mut self, Subject { key, method, is_large }: Subject, took: Duration) {
+        if self.keys.len().max(self.methods.len()) >= KEYS_MAX {
+            self.keys.clear();
+            self.methods.clear();
         }
-        seen.keys.insert(key.clone(), Instant::now());
-        seen.methods.insert(method);
-        ending
+        if self.costly.len() >= KEYS_MAX {
+            self.costly.clear();
+        }
+        if is_large && took >= COSTLY {
+            self.costly.insert(method);
+        } else if is_large {
+            self.costly.remove(&method);
+        }
+        if took >= SLOW {
+            self.keys.insert(key, Instant::now());
+            self.methods.insert(method);
+        } else {
+            self.methods.remove(&method);
+        }
     }
 }
 
 /// Returns a hash of the first string of a message. For an actor with methods, that is the method's name.
-pub(super) fn method_of(message: &str) -> u64 {
+fn method_of(message: &str) -> u64 {
     place(message.split('"').nth(1).unwrap_or_default().as_bytes())
 }

@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel::System;
 use umbel::actors::Clock;
 use umbel::durable::store::{
-    Backlog, Claimed, Commit, Committed, EventRows, Listing, Read, SHARDS, Snapshot, State, Stored,
-    Sweep, Waiting,
+    Backlog, Claimed, Commit, Committed, EventRows, Listing, Overlap, Read, SHARDS, Snapshot,
+    State, Stored, Sweep, Waiting,
 };
 use umbel::durable::{Durables, MemoryStore, Store, StoreError, Which};
 use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
@@ -28,6 +28,19 @@ pub(crate) struct Bench {
     pub(crate) faults: Arc<Mutex<Faults>>,
     began: Instant,
     pub(crate) has_queues: bool,
+    /// The calls that it allows together, if it has queues.
+    pub(crate) overlap: Overlap,
+}
+
+/// A point at which the calls with the state of a key wait.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Hold {
+    /// Before the effect of a commit.
+    Commit(&'static str),
+    /// After the effect of a commit.
+    Answer(&'static str),
+    /// After the effect of a read.
+    Load(&'static str),
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +58,7 @@ pub(crate) struct Faults {
     pub(crate) commits: Vec<usize>,
     /// The number of the listings of mail.
     pub(crate) listings: usize,
+    pub(crate) holds: Vec<Hold>,
     /// The number of the listings of paused keys.
     pub(crate) pause_listings: usize,
 }
@@ -56,6 +70,7 @@ impl Bench {
             faults: Arc::default(),
             began: Instant::now(),
             has_queues: true,
+            overlap: Overlap::Commits,
         }
     }
 
@@ -86,6 +101,10 @@ impl Bench {
     pub(crate) fn mail(&self, kind: &str) -> Vec<Waiting> {
         let all = Listing { kind: kind.into(), only_dead: false, after: None, limit: usize::MAX };
         self.memory.tables().mail(&all)
+    }
+
+    async fn pass(&self, applies: impl Fn(&Hold) -> bool) {
+        until(move || !self.faults.lock().holds.iter().any(&applies)).await;
     }
 
     fn call<'a, T: Send + 'a>(
@@ -125,6 +144,10 @@ impl Clock for Bench {
 }
 
 impl Store for Bench {
+    fn overlap(&self) -> Overlap {
+        if self.has_queues { self.overlap } else { Overlap::None }
+    }
+
     fn queues(&self) -> Option<&dyn Queues> {
         self.has_queues.then_some(self)
     }
@@ -143,7 +166,7 @@ impl Store for Bench {
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
-        self.call(|| -> BoxFuture<'a, _> {
+        let call = self.call(|| -> BoxFuture<'a, _> {
             let mut faults = self.faults.lock();
             let is_poisoned = |text| commit.states.iter().any(|it| it.1.json.contains(text));
             let mut result = match faults.poison.filter(|text| is_poisoned(*text)) {
@@ -159,6 +182,13 @@ impl Store for Bench {
                 result = Err(StoreError::Unknown("the connection broke".into()));
             }
             Box::pin(async { result })
+        });
+        Box::pin(async move {
+            let has = |key: &str| commit.states.iter().any(|it| &*it.0 == key);
+            self.pass(|it| matches!(it, Hold::Commit(key) if has(key))).await;
+            let result = call.await;
+            self.pass(|it| matches!(it, Hold::Answer(key) if has(key))).await;
+            result
         })
     }
 
@@ -204,7 +234,12 @@ impl Store for Bench {
 
 impl Queues for Bench {
     fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
-        self.call(move || self.memory.read_queues(read, share))
+        Box::pin(async move {
+            let result = self.call(move || self.memory.read_queues(read, share)).await;
+            self.pass(|it| matches!(*it, Hold::Load(key) if read.states.contains(&key.into())))
+                .await;
+            result
+        })
     }
 
     fn pause<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {

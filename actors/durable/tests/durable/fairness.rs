@@ -159,3 +159,28 @@ async fn a_method_that_was_slow_for_one_key_runs_on_another_thread_for_the_next(
     let worker = reports.get("a").compute().await.unwrap();
     assert_ne!(reports.get("b").compute().await.unwrap(), worker);
 }
+
+#[derive(Default, Serialize, Deserialize)]
+struct Document(String);
+
+#[umbel::actor(durable)]
+impl Document {
+    /// Computes for a millisecond, and returns the id of its thread.
+    pub fn edit(&mut self) -> String {
+        self.0 = "x".repeat(16 << 10);
+        let began = Instant::now();
+        while began.elapsed() < SECOND / 1000 {}
+        format!("{:?}", std::thread::current().id())
+    }
+}
+
+#[tokio::test]
+async fn any_number_of_costly_turns_on_large_states_leave_the_thread_of_the_worker() {
+    let (_system, durables) = Bench::new().start().await;
+    let documents = durables.run::<Document>().await.unwrap();
+    let edit = async |key: u32| documents.get(key.to_string()).edit().await.unwrap();
+    join_all((0..20).map(&edit)).await;
+    edit(0).await;
+    let worker = format!("{:?}", std::thread::current().id());
+    assert!(!join_all((0..20).map(&edit)).await.contains(&worker));
+}

@@ -11,6 +11,7 @@ mod kills;
 mod mail;
 mod methods;
 mod order;
+mod overlaps;
 mod owners;
 mod reading;
 mod reminders;

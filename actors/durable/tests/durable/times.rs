@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tokio::time::sleep;
-use umbel::durable::store::shard_of;
+use umbel::durable::store::{Overlap, shard_of};
 use umbel::durable::{Options, Which};
 
 use crate::bench::{Bench, until};
@@ -86,7 +86,10 @@ async fn a_dead_tick_keeps_its_id_and_its_time_and_a_forgotten_one_is_not_tried_
 #[tokio::test(start_paused = true)]
 async fn the_same_causes_lead_to_the_same_ids_and_equal_messages_have_different_ones() {
     async fn ids() -> BTreeSet<String> {
-        let stage = Stage::new().await;
+        // The id of a tick depends on its millisecond, and so on the waits for the store.
+        let mut bench = Bench::new();
+        bench.overlap = Overlap::None;
+        let stage: Stage = Stage::on(&bench, Options::new()).await;
         let twice = vec![send("bank", []), send("bank", [])];
         stage.actors.tell_once("bank", "told", twice.clone()).await.unwrap();
         stage.actors.ask_once("a", "asked", vec![Every("x".into(), SECOND, twice)]).await.unwrap();

@@ -14,6 +14,7 @@ use crate::chance::Chance;
 use crate::host::Host;
 
 const TELLERS: u64 = 3;
+const RACERS: u8 = 4;
 const ACCOUNTS: usize = 12;
 const COURIERS: usize = 4;
 
@@ -42,8 +43,38 @@ impl Branch {
     }
 
     /// Works until the faults have ended.
-    pub(super) async fn work(self) {
+    pub(super) async fn work(&self) {
         tokio::join!(join_all((0..TELLERS).map(|teller| self.serve(teller))), self.supervise());
+    }
+
+    /// Makes calls whose reads and commits meet in one shard, until the faults have ended.
+    pub(super) async fn race(&self) {
+        join_all((1..=RACERS).map(|shard| self.race_in(shard))).await;
+    }
+
+    async fn race_in(&self, shard: u8) {
+        let chance = &mut Chance::of(self.host.seed(), &[TELLERS + u64::from(shard)]);
+        let keys = (1000_u32..).map(|it| it.to_string()).filter(|it| shard_of(it) == shard);
+        let (keys, ms) = (Vec::from_iter(keys.take(2)), Duration::from_millis);
+        let accounts = self.accounts.within(ms(1_000));
+        let ask = |at: usize, message| accounts.ask(&keys[at], message);
+        let write = |at| ask(at, ToAccount::Deposit(0));
+        while !self.host.faults_are_over() {
+            let _ = tokio::join!(write(0), ask(1, ToAccount::Balance));
+            // Further calls arrive while the state of the first one is loaded.
+            let later = async {
+                sleep(ms(10)).await;
+                for _ in 0..3 {
+                    let _ = write(1).await;
+                }
+            };
+            let _ = tokio::join!(write(1), later);
+            // The reminder becomes due at about the time of the commit that forgets it.
+            let payment = Payment { to: keys[1].clone(), cents: 1 };
+            let _ = ask(0, ToAccount::Plan(payment, 10 + chance.below(50) as u64)).await;
+            let _ = ask(0, ToAccount::Cancel).await;
+            sleep(chance.between(Duration::ZERO, ms(600))).await;
+        }
     }
 
     async fn serve(&self, teller: u64) {
