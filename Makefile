@@ -47,25 +47,9 @@ hosts:
 upgrade:
 	.ci/long upgrade
 
+# Rewrites the tables of the benchmarks. Needs Linux, PostgreSQL and Erlang. `ARGS=--help` lists the parts.
 bench:
-	$(CARGO) bench -p umbel-actors --bench local -- --json
-	$(CARGO) bench -p umbel-services --bench services -- --json
-	$(CARGO) bench -p umbel-sandboxes --bench untrusted
-	$(CARGO) bench -p umbel-supervision -- --json
-	$(CARGO) bench -p umbel-cluster --bench remote -- --json
-	$(CARGO) bench -p umbel-cluster --bench methods -- --json
-	$(CARGO) bench -p umbel-cluster --bench registry
-	$(CARGO) bench -p umbel-cluster --bench topics
-	$(CARGO) bench -p umbel-protocol --bench peers
-	$(CARGO) bench -p umbel-ownership --bench ownership -- --json
-	$(CARGO) bench -p umbel-cluster-durable --bench durable -- --json
-	$(CARGO) bench -p chat --bench feeds -- --json
-	$(CARGO) bench -p umbel-cluster-services --bench services -- --json
-	$(CARGO) bench -p umbel-agents --bench agents
-	$(CARGO) bench -p umbel-trail --bench trail
-	$(CARGO) bench -p umbel-memory --bench memory
-	$(CARGO) bench -p umbel-cedar --bench policies
-	$(CARGO) bench -p umbel-cluster-agents --bench messages
+	$(CARGO) run --release --locked --manifest-path sims/bench/Cargo.toml --target-dir $(TARGET)/bench -- $(ARGS)
 
 # Needs cargo-deny. Advisories need a network: `cargo deny check`.
 deny:

@@ -8,7 +8,8 @@ pub(crate) const USAGE: &str = "\
 usage: umbel-bench [PART...] [--only TEXT] [--rounds N] [--quick]
 
 Without a part, --only or --quick, it runs all parts but `scale`, and rewrites the tables of
-README.md and docs/reference/benchmarks.md. Any other run only prints its tables.
+README.md and docs/reference/benchmarks.md. The part `scale` alone rewrites those of
+docs/operations/sizing.md. Any other run only prints its tables.
 
 parts:
   local       actors in one process, beside kameo, actix, ractor, tokio and Erlang
@@ -30,7 +31,7 @@ pub(crate) struct Options {
     pub(crate) parts: Vec<&'static str>,
     pub(crate) rounds: usize,
     pub(crate) is_quick: bool,
-    /// Whether the run measures the whole page, and so writes it.
+    /// Whether the run measures a whole page, and so writes it.
     pub(crate) is_whole: bool,
     only: String,
 }
@@ -58,7 +59,7 @@ impl Options {
             }
         }
         Ok(Self {
-            is_whole: parts.is_empty() && only.is_empty() && !is_quick,
+            is_whole: matches!(parts[..], [] | ["scale"]) && only.is_empty() && !is_quick,
             parts: if parts.is_empty() { PAGE.into() } else { parts },
             rounds: rounds.unwrap_or(if is_quick { 1 } else { 3 }),
             is_quick,
