@@ -80,8 +80,6 @@
 //! level debug. A failed attempt is an event in the caller's span. In a system with
 //! [`Traces`](umbel_actors::Traces), both spans belong to one trace, even if the service runs on
 //! another node.
-//!
-//! Run `cargo bench -p umbel-services` to measure the performance.
 
 mod call;
 mod callers;
