@@ -1,14 +1,38 @@
 //! The arguments of the calls that have long lists. Both databases take the same ones.
-//!
-//! A value is a string in its list, so that the database stores its text as it is.
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use umbel_durable::store::{
     Commit, LIST_BYTES, Listing, Lookup, NEVER, Place, Posted, Read, shard_of, shards,
 };
 
 use crate::search::Search;
 use crate::statement::Argument;
+
+/// The way in which a commit sends its states, messages, answers and events.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Values {
+    /// One argument has the bytes of all values, and the lists have their positions.
+    Packed,
+    /// Each value is a string in its list, which the database must parse and unescape.
+    Escaped,
+}
+
+/// A value in its list.
+enum Value<'a> {
+    Packed { start: usize, bytes: usize },
+    Escaped { name: &'static str, text: &'a str },
+}
+
+impl Serialize for Value<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Packed { start, bytes } => {
+                serializer.collect_map([("start", start), ("bytes", bytes)])
+            }
+            Self::Escaped { name, text } => serializer.collect_map([(name, text)]),
+        }
+    }
+}
 
 #[derive(Serialize)]
 struct Shard {
@@ -30,7 +54,8 @@ struct Taken {
 struct State<'a> {
     key: &'a str,
     format: u32,
-    state: &'a str,
+    #[serde(flatten)]
+    state: Value<'a>,
 }
 
 #[derive(Serialize)]
@@ -42,7 +67,8 @@ struct Mail<'a> {
     sent: i64,
     attempts: u32,
     key: &'a str,
-    message: &'a str,
+    #[serde(flatten)]
+    message: Value<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,7 +83,8 @@ struct Receipt<'a> {
     id: &'a str,
     digest: i64,
     until: i64,
-    answer: &'a str,
+    #[serde(flatten)]
+    answer: Value<'a>,
 }
 
 #[derive(Serialize)]
@@ -66,12 +93,25 @@ struct Event<'a> {
     number: u64,
     at: i64,
     key: &'a str,
-    event: &'a str,
+    #[serde(flatten)]
+    event: Value<'a>,
 }
 
 /// Returns the kind, the stamp, the shards, the taken mail, the forgotten reminders, the deleted actors,
-/// the states, the mail, the receipts and the events.
-pub(crate) fn of_commit(commit: &Commit) -> Vec<Argument> {
+/// the states, the mail, the receipts, the events and the packed values.
+pub(crate) fn of_commit<'a>(commit: &'a Commit, values: Values) -> Vec<Argument> {
+    // To SQLite, a part of no bytes at all is NULL. SQL counts from 1.
+    let mut packed = vec![" "];
+    let mut next = 2;
+    let mut value = |name, text: &'a str| match values {
+        Values::Escaped => Value::Escaped { name, text },
+        Values::Packed => {
+            let start = next;
+            next += text.len();
+            packed.push(text);
+            Value::Packed { start, bytes: text.len() }
+        }
+    };
     let forgotten = || commit.forgotten.iter().map(|it| (&*it.key, it.name.as_deref()));
     vec![
         commit.kind.into(),
@@ -93,7 +133,7 @@ pub(crate) fn of_commit(commit: &Commit) -> Vec<Argument> {
         Argument::list(commit.states.iter().map(|(key, it)| State {
             key,
             format: it.format,
-            state: &it.json,
+            state: value("state", &it.json),
         })),
         Argument::list(commit.mail.iter().map(|Posted { kind, mail }| Mail {
             kind,
@@ -103,7 +143,7 @@ pub(crate) fn of_commit(commit: &Commit) -> Vec<Argument> {
             sent: mail.sent,
             attempts: mail.attempts,
             key: &mail.key,
-            message: &mail.message,
+            message: value("message", &mail.message),
             name: mail.name.as_deref(),
             repeat: mail.repeat.as_deref(),
             error: mail.error.as_deref(),
@@ -113,15 +153,16 @@ pub(crate) fn of_commit(commit: &Commit) -> Vec<Argument> {
             id: &it.id,
             digest: it.receipt.digest,
             until: it.until,
-            answer: &it.receipt.answer,
+            answer: value("answer", &it.receipt.answer),
         })),
         Argument::list(commit.events.iter().map(|it| Event {
             shard: it.shard,
             number: it.number,
             at: it.at,
             key: &it.key,
-            event: &it.json,
+            event: value("event", &it.json),
         })),
+        Argument::Bytes(packed.concat()),
     ]
 }
 

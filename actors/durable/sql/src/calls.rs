@@ -6,11 +6,12 @@ use umbel_actors::Traces;
 use umbel_durable::__private::{FeedProbe, Queues};
 use umbel_durable::store::{
     Backlog, Claimed, Commit, Committed, Deployment, EventRows, Followed, KeyEvents, KeyRead,
-    LIST_BYTES, Listing, Lookup, Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
+    LIST_BYTES, Listing, Lookup, Overlap, Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
 };
 use umbel_durable::{Store, StoreError, Which};
 
 use crate::arguments;
+use crate::postgres::Access;
 use crate::rows::{self, Row};
 use crate::sqlite::{self, statements};
 use crate::statement::Argument;
@@ -65,10 +66,13 @@ impl SqlStore {
     ) -> Result<Vec<Row>, StoreError> {
         let pools = self.pools();
         let rows = match (self.postgres(), sql) {
-            (Some(postgres), Sql::Query(sql, _) | Sql::Change(sql, _)) => {
-                postgres.call(pools, sql, arguments).await
+            (Some(postgres), Sql::Query(sql, _)) => {
+                postgres.call(pools, Access::Read, sql, arguments).await
             }
-            (None, Sql::Query(_, sql)) => sqlite::query(pools.of_sqlite(), sql, arguments).await,
+            (Some(postgres), Sql::Change(sql, _)) => {
+                postgres.call(pools, Access::Write, sql, arguments).await
+            }
+            (None, Sql::Query(_, sql)) => sqlite::query(pools.readers(), sql, arguments).await,
             (None, Sql::Change(_, sql)) => sqlite::change(self.target(), sql, arguments).await,
         };
         rows.map_err(|why| self.failure(why))
@@ -95,6 +99,16 @@ impl Store for SqlStore {
         self.lock(deployment)?;
         self.pools().attach();
         Ok(())
+    }
+
+    fn overlap(&self) -> Overlap {
+        match self.postgres() {
+            _ if !self.pools().has_own() => Overlap::None,
+            Some(postgres) if self.has_additions() && postgres.overlaps_commits() => {
+                Overlap::Commits
+            }
+            _ => Overlap::Reads,
+        }
     }
 
     fn set_traces(&self, traces: &Arc<dyn Traces>) {
@@ -128,7 +142,7 @@ impl Store for SqlStore {
         Box::pin(async move {
             let lists = match self.postgres() {
                 Some(postgres) => postgres.read(self.pools(), read).await,
-                None => sqlite::read(self.pools().of_sqlite(), read).await,
+                None => sqlite::read(self.pools().readers(), read).await,
             };
             rows::snapshot(read, lists.map_err(|why| self.failure(why))?)
         })

@@ -73,7 +73,30 @@ pub(crate) fn of_postgres(why: &Error) -> StoreError {
 }
 
 pub(crate) fn is_lock_timeout(why: &Error) -> bool {
-    why.as_database_error().and_then(|it| it.code()).is_some_and(|it| it == LOCK_TIMEOUT)
+    has_code(why, &[LOCK_TIMEOUT])
+}
+
+/// Returns whether PostgreSQL has ended a transaction because of a deadlock or of its isolation level.
+pub(crate) fn is_conflict(why: &Error) -> bool {
+    is_deadlock(why) || has_code(why, &["40001"])
+}
+
+pub(crate) fn is_deadlock(why: &Error) -> bool {
+    has_code(why, &["40P01"])
+}
+
+/// Returns whether PostgreSQL lacks a function, or the role may not call it.
+pub(crate) fn lacks_function(why: &Error, name: &str) -> bool {
+    has_code(why, &["42883", "42501"]) && why.to_string().contains(name)
+}
+
+/// Returns whether SQLite has waited in vain for the lock of its file: `SQLITE_BUSY`.
+pub(crate) fn is_busy(why: &Error) -> bool {
+    has_code(why, &["5"])
+}
+
+fn has_code(why: &Error, codes: &[&str]) -> bool {
+    why.as_database_error().and_then(|it| it.code()).is_some_and(|it| codes.contains(&&*it))
 }
 
 /// Classifies the error of a transaction on SQLite.

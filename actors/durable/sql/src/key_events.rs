@@ -65,7 +65,7 @@ impl SqlStore {
 
     async fn key_rows_of_sqlite(&self, read: &KeyRead) -> Result<Vec<Row>, StoreError> {
         let statement = Route::Direct.statement(AssertSqlSafe(on_sqlite(read)), arguments(read));
-        let rows = self.pools().of_sqlite().run(async move |connection| {
+        let rows = self.pools().readers().run(async move |connection| {
             let mut stream = connection.fetch(statement);
             let mut rows = Vec::from_iter(stream.try_next().await?.map(Row));
             let mut bytes = 0;

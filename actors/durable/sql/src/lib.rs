@@ -7,7 +7,8 @@
 //! | [`SqlStore::project`], [`SqlStore::follow`] | tables of your own that follow the events of a kind |
 //! | [`SqlStore::copy`] | moving a store from SQLite to PostgreSQL |
 //!
-//! Both databases get lists as JSON, so the number of statements does not depend on the number of rows.
+//! Both databases get lists as JSON, so the number of statements does not depend on the number of rows. The values
+//! of a commit follow in one further argument, and are not escaped.
 
 mod additions;
 mod arguments;
@@ -15,6 +16,7 @@ mod calls;
 mod copy;
 mod error;
 mod key_events;
+mod lease;
 mod lock;
 mod native;
 mod pools;

@@ -71,6 +71,7 @@ impl SqlStore {
             query = match argument {
                 Argument::Number(number) => query.bind(number),
                 Argument::Text(text) => query.bind(text),
+                Argument::Bytes(text) => query.bind(text.into_bytes()),
             };
         }
         Ok(query.execute(connection).await?.rows_affected())

@@ -1,18 +1,22 @@
 //! The calls of PostgreSQL. Each is one statement outside a transaction, and so one round trip.
 
-mod lease;
+mod connections;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
-use umbel_database::Database;
+use tokio::time::Instant;
 use umbel_database::sqlx::{self, AssertSqlSafe, Executor, Row as _};
+use umbel_database::{Database, Migration};
 use umbel_durable::StoreError;
 use umbel_durable::store::{Commit, Committed, Read};
 
-use self::lease::Leases;
+pub(crate) use self::connections::Access;
+use self::connections::Connections;
+use crate::arguments::Values;
 use crate::error::OpenStoreError;
 use crate::pools::Pools;
 use crate::rows::{self, Lists, Row};
@@ -22,19 +26,31 @@ use crate::{arguments, error};
 
 pub(crate) const SCHEMA: &str = include_str!("postgres/1.sql");
 
+/// The name of `umbel_commit_2` in the table `umbel_migrations`. The store and its queues also work without it.
+const MODULE: &str = "umbel-durable-commits";
+
+const MIGRATIONS: &[Migration] =
+    &[Migration::new(1, "packed values", include_str!("postgres/commits-1.sql"))];
+
 /// Returns the encoding, and the source of a setting that the driver sends when it connects. PgBouncer
 /// drops that setting, so the source is `client` only if no pooler shares the connection.
-const PROBE: &str = "SELECT current_setting('server_encoding'), source
+///
+/// The third column is true if commits of different rows can refuse each other.
+const PROBE: &str = "SELECT current_setting('server_encoding'), source,
+        current_setting('default_transaction_isolation') = 'serializable'
     FROM pg_catalog.pg_settings WHERE name = 'extra_float_digits'";
 
 const COMMIT: &str = "SELECT umbel_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)::text";
+
+const COMMIT_PACKED: &str =
+    "SELECT umbel_commit_2($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12 <> 0)::text";
 
 const READ: &str = "SELECT * FROM umbel_read_1($1, $2, $3, $4, $5, $6, $7, $8, $9)";
 
 /// Writes the shards, then the existing rows, and then the new ones. Only the second part has a short wait for locks.
 const COMMIT_IN_PARTS: &str = "SELECT (CASE
     WHEN umbel_commit_1($1, $2, $3, '[]', '[]', '[]', '[]', '[]', '[]', '[]') THEN true
-    WHEN umbel_change_1($1, $4, $5, $6, $7, $11 <> 0) THEN true
+    WHEN umbel_change_1($1, $4, $5, $6, $7, $12 <> 0) THEN true
     ELSE umbel_commit_1($1, $2, '[]', '[]', '[]', '[]', '[]', $8, $9, $10) END)::text";
 
 /// Writes a receipt again, and so waits until its first commit is on a synchronous standby.
@@ -51,10 +67,21 @@ const LOCK_WITHIN: Duration = Duration::from_secs(10);
 /// The time after a locked row in which the commits of its kind check their rows first. That costs a lookup for each.
 const CHECK_FOR: Duration = Duration::from_secs(10);
 
+/// The number of commits after a wait for a lock in which each kind makes one at a time. A program's trigger or unique
+/// index can make commits wait for each other.
+const SERIAL_COMMITS: u64 = 10_000;
+
+/// The time after which the store tries `umbel_commit_2` again, if it could not call it.
+const ESCAPE_FOR: Duration = Duration::from_secs(300);
+
 /// A PostgreSQL database.
 pub(crate) struct Postgres {
     pub(crate) route: Route,
-    leases: Leases,
+    connections: Connections,
+    /// The time until which commits do without `umbel_commit_2`.
+    escapes_until: Mutex<Option<Instant>>,
+    /// The number of commits until kinds may again make several at a time.
+    serial_commits: AtomicU64,
     /// The time at which each kind has last met a locked row.
     locked_at: Mutex<BTreeMap<&'static str, Instant>>,
 }
@@ -63,33 +90,58 @@ impl Postgres {
     pub(crate) async fn new(database: &Database) -> Result<Self, OpenStoreError> {
         let probe = database.run(async |connection| {
             let row = connection.fetch_one(PROBE).await?;
-            Ok((row.try_get::<String, _>(0)?, row.try_get::<String, _>(1)?))
+            Ok((
+                row.try_get::<String, _>(0)?,
+                row.try_get::<String, _>(1)?,
+                row.try_get::<bool, _>(2)?,
+            ))
         });
-        let (encoding, source) = probe.await?;
+        let (encoding, source, is_serializable) = probe.await?;
         // A key that the server cannot convert would fail each read that asks for it.
         if !matches!(&*encoding, "UTF8" | "SQL_ASCII") {
             return Err(OpenStoreError::Encoding(encoding));
         }
         let route = if source == "client" { Route::Direct } else { Route::Pooled };
-        Ok(Self::by(route))
+        Ok(Self {
+            serial_commits: AtomicU64::new(if is_serializable { u64::MAX } else { 0 }),
+            ..Self::by(route, database)
+        })
     }
 
-    pub(crate) fn by(route: Route) -> Self {
-        Self { route, leases: Leases::default(), locked_at: Mutex::default() }
+    pub(crate) fn by(route: Route, database: &Database) -> Self {
+        Self {
+            route,
+            connections: Connections::new(database),
+            escapes_until: Mutex::default(),
+            serial_commits: 0.into(),
+            locked_at: Mutex::default(),
+        }
+    }
+
+    fn escape_values(&self, why: &sqlx::Error) {
+        *self.escapes_until.lock() = Some(Instant::now() + ESCAPE_FOR);
+        tracing::warn!(
+            "durable actors commit more slowly ({why}); open the store once as the owner of its tables, and grant \
+             this role the use of umbel_commit_2"
+        );
+    }
+
+    /// Returns whether a kind should start a commit beside another one.
+    pub(crate) fn overlaps_commits(&self) -> bool {
+        self.serial_commits.load(Relaxed) == 0 && self.connections.has_room()
     }
 
     pub(crate) async fn call(
         &self,
         pools: &Pools,
+        access: Access,
         sql: &'static str,
         arguments: Vec<Argument>,
     ) -> Result<Vec<Row>, StoreError> {
-        self.send(pools, self.route.statement(sql, arguments))
-            .await?
-            .map_err(|why| error::of_postgres(&why))
+        self.send(pools, access, self.route.statement(sql, arguments)).await
     }
 
-    /// Runs several statements as one transaction, in one round trip.
+    /// Runs several queries as one transaction, in one round trip.
     pub(crate) async fn script(
         &self,
         pools: &Pools,
@@ -97,28 +149,19 @@ impl Postgres {
         arguments: Vec<Argument>,
     ) -> Result<Vec<Row>, StoreError> {
         let script = Route::Pooled.statement(AssertSqlSafe(sql), arguments);
-        self.send(pools, script).await?.map_err(|why| error::of_postgres(&why))
+        self.send(pools, Access::Read, script).await
     }
 
-    /// Returns the driver's result of a statement.
     async fn send(
         &self,
         pools: &Pools,
+        access: Access,
         statement: Statement,
-    ) -> Result<Result<Vec<Row>, sqlx::Error>, StoreError> {
-        let lease = self.leases.take(pools).await;
-        let mut lease = lease.map_err(|why| StoreError::Unavailable(why.to_string()))?;
-        let within = pools.shared.options().operation_within;
-        // The server reports the commit after the rows, and `fetch_all` waits for that.
-        let rows = lease.connection().fetch_all(statement);
-        match timeout(within, rows).await {
-            Ok(Ok(rows)) => {
-                self.leases.keep(lease);
-                Ok(Ok(rows.into_iter().map(Row).collect()))
-            }
-            Ok(Err(why)) => Ok(Err(why)),
-            Err(_) => Err(StoreError::Unknown(format!("no answer within {within:?}"))),
-        }
+    ) -> Result<Vec<Row>, StoreError> {
+        self.connections
+            .send(pools, access, statement)
+            .await?
+            .map_err(|why| error::of_postgres(&why))
     }
 
     pub(crate) async fn commit(
@@ -127,18 +170,28 @@ impl Postgres {
         commit: &Commit,
         has_additions: bool,
     ) -> Result<Committed, StoreError> {
-        let changed = commit.taken.len() + commit.forgotten.len() + commit.states.len();
-        let rows = if has_additions && changed > 0 {
+        let rows = if has_additions {
             self.commit_in_parts(pools, commit).await
         } else {
-            self.call(pools, COMMIT, arguments::of_commit(commit)).await
+            self.call(
+                pools,
+                Access::of(commit),
+                COMMIT,
+                arguments::of_commit(commit, Values::Escaped),
+            )
+            .await
         };
         // Without shards, a rejected receipt is the only sign of a repetition.
         if let (Err(StoreError::Rejected(_)), [], [it]) =
             (&rows, &*commit.shards, &*commit.receipts)
         {
-            self.call(pools, CONFIRM, vec![commit.kind.into(), (*it.key).into(), (*it.id).into()])
-                .await?;
+            self.call(
+                pools,
+                Access::Write,
+                CONFIRM,
+                vec![commit.kind.into(), (*it.key).into(), (*it.id).into()],
+            )
+            .await?;
         }
         Ok(if rows::first(&rows?)? { Committed::Again } else { Committed::Done })
     }
@@ -153,15 +206,45 @@ impl Postgres {
         let begun = Instant::now();
         let mut checks =
             self.locked_at.lock().get(commit.kind).is_some_and(|it| begun < *it + CHECK_FOR);
+        let _ = self.serial_commits.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
+        let mut has_waited = false;
+        let mut has_conflicted = false;
         let why = loop {
-            let mut arguments = arguments::of_commit(commit);
+            let packs = self.escapes_until.lock().is_none_or(|it| it <= begun);
+            let (sql, values) = if packs {
+                (COMMIT_PACKED, Values::Packed)
+            } else {
+                (COMMIT_IN_PARTS, Values::Escaped)
+            };
+            let mut arguments = arguments::of_commit(commit, values);
             arguments.push(i64::from(checks).into());
-            match self.send(pools, self.route.statement(COMMIT_IN_PARTS, arguments)).await? {
-                Ok(rows) => return Ok(rows),
+            let statement = self.route.statement(sql, arguments);
+            match self.connections.send(pools, Access::of(commit), statement).await? {
+                Ok(rows) => {
+                    if has_waited {
+                        self.serial_commits.fetch_max(SERIAL_COMMITS, Relaxed);
+                    }
+                    return Ok(rows);
+                }
+                Err(why) if packs && error::lacks_function(&why, "umbel_commit_2") => {
+                    self.escape_values(&why);
+                }
                 Err(why)
                     if !checks && error::is_lock_timeout(&why) && begun.elapsed() < LOCK_WITHIN =>
                 {
+                    has_waited = true;
                     checks = true;
+                }
+                // The other transaction may be a commit of this store, and then this is no outage.
+                Err(why) if !has_conflicted && error::is_conflict(&why) => {
+                    if error::is_deadlock(&why) {
+                        tracing::warn!(
+                            "a commit of durable actors has met a deadlock, so each kind now makes one at a time"
+                        );
+                        self.serial_commits.store(u64::MAX, Relaxed);
+                    }
+                    has_waited = true;
+                    has_conflicted = true;
                 }
                 Err(why) => break error::of_postgres(&why),
             }
@@ -173,7 +256,7 @@ impl Postgres {
     }
 
     pub(crate) async fn read(&self, pools: &Pools, read: &Read) -> Result<Lists, StoreError> {
-        self.call(pools, READ, arguments::of_read(read)).await.map(lists)
+        self.call(pools, Access::Read, READ, arguments::of_read(read)).await.map(lists)
     }
 
     pub(crate) async fn read_queues(
@@ -181,12 +264,18 @@ impl Postgres {
         pools: &Pools,
         search: &Search<'_>,
     ) -> Result<Found, StoreError> {
-        let mut rows = self.call(pools, READ_QUEUES, arguments::of_search(search)).await?;
+        let mut rows =
+            self.call(pools, Access::Read, READ_QUEUES, arguments::of_search(search)).await?;
         let (paused, stops) = rows::first(rows.pop().as_slice())?;
         let [states, receipts, _, mut shards] = lists(rows);
         let mail = shards.split_off(shards.len().min(1));
         Ok(Found { lists: [states, receipts, mail, shards], paused, stops })
     }
+}
+
+/// Adds `umbel_commit_2` if the role may do so. The first commit that misses it reports that.
+pub(crate) async fn upgrade(database: &Database) {
+    drop(database.migrate(MODULE, MIGRATIONS).await);
 }
 
 fn lists(rows: Vec<Row>) -> Lists {

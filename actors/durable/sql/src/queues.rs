@@ -70,7 +70,7 @@ impl SqlStore {
         let search = self.searches().begin(read, share);
         let found = match self.postgres() {
             Some(postgres) => postgres.read_queues(self.pools(), &search).await,
-            None => sqlite::queues::read(self.pools().of_sqlite(), &search).await,
+            None => sqlite::queues::read(self.pools().readers(), &search).await,
         };
         let Found { lists, paused, stops } = found.map_err(|why| self.failure(why))?;
         let is_cut = rows::is_cut(&lists[2]);

@@ -2,52 +2,51 @@
 
 pub(crate) mod erasure;
 mod list;
+mod pool;
 pub(crate) mod queues;
 pub(crate) mod statements;
 
-use futures_util::TryStreamExt;
 use futures_util::future::{BoxFuture, Either, select};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use umbel_database::sqlx::{AssertSqlSafe, Executor};
+use umbel_database::sqlx::{Executor, Row as _};
 use umbel_database::{Database, OperationError};
 use umbel_durable::StoreError;
 use umbel_durable::store::{Commit, Committed, Read};
 
 use self::list::{list, lists};
+use self::pool::Failure;
+pub(crate) use self::pool::Pool;
 use self::statements as sql;
+use crate::arguments::Values;
 use crate::rows::{Lists, Row};
-use crate::statement::{Argument, Route};
+use crate::statement::Argument;
 use crate::{arguments, error};
 
 pub(crate) const SCHEMA: &str = include_str!("sqlite/1.sql");
 
 /// The database of a write.
 pub(crate) struct Target<'a> {
-    pub(crate) database: &'a Database,
+    pub(crate) pool: &'a Pool,
+    pub(crate) values: Values,
     /// True for a file that the nodes of a cluster share.
     pub(crate) is_shared: bool,
 }
 
-/// The reason why the transaction of a commit is rolled back.
-enum Undone {
-    /// A check has found a shard or mail that is not as the commit expects.
-    Checked(Row),
-    Failed(OperationError),
-}
-
-impl From<OperationError> for Undone {
-    fn from(why: OperationError) -> Self {
-        Self::Failed(why)
-    }
+/// Returns the way to send values. SQLite takes bytes for text in the encoding of its file, which can be UTF-16.
+pub(crate) async fn values(database: &Database) -> Result<Values, OperationError> {
+    let encoding = database.run(async |connection| {
+        connection.fetch_one("PRAGMA encoding").await?.try_get::<String, _>(0)
+    });
+    Ok(if encoding.await? == "UTF-8" { Values::Packed } else { Values::Escaped })
 }
 
 pub(crate) async fn query(
-    database: &Database,
+    pool: &Pool,
     sql: &'static str,
     arguments: Vec<Argument>,
 ) -> Result<Vec<Row>, StoreError> {
-    let rows = database.run(async |connection| list(connection, sql, arguments).await);
+    let rows = pool.run(async |connection| list(connection, sql, arguments).await);
     rows.await.map_err(error::of_sqlite)
 }
 
@@ -56,11 +55,9 @@ pub(crate) async fn change(
     sql: &'static str,
     arguments: Vec<Argument>,
 ) -> Result<Vec<Row>, StoreError> {
-    let database = target.database.clone();
-    let rows = Box::pin(async move {
-        database.transact(async |connection| Ok(list(connection, sql, arguments).await?)).await
-    });
-    drive(target, rows).await?.map_err(error::of_sqlite)
+    let pool = target.pool.clone();
+    let rows = Box::pin(async move { pool.transact(sql, arguments).await });
+    drive(target, rows).await?.map_err(|it| error::of_sqlite(it.why))
 }
 
 pub(crate) async fn commit(target: Target<'_>, commit: &Commit) -> Result<Committed, StoreError> {
@@ -78,31 +75,23 @@ pub(crate) async fn commit(target: Target<'_>, commit: &Commit) -> Result<Commit
     ];
     let script: String =
         parts.into_iter().filter_map(|(sql, is_used)| is_used.then_some(sql)).collect();
-    let script = Route::Direct.statement(AssertSqlSafe(script), arguments::of_commit(commit));
-    let database = target.database.clone();
-    let written = Box::pin(async move {
-        database
-            .transact(async |connection| {
-                // Only the checks return rows. The driver may run later statements meanwhile, which are undone.
-                let objection =
-                    connection.fetch(script).try_next().await.map_err(OperationError::Failed)?;
-                objection.map_or(Ok(()), |row| Err(Undone::Checked(Row(row))))
-            })
-            .await
-    });
-    match drive(target, written).await? {
-        Ok(()) => Ok(Committed::Done),
+    let arguments = arguments::of_commit(commit, target.values);
+    let pool = target.pool.clone();
+    let written = Box::pin(async move { pool.transact(&script, arguments).await });
+    let Err(Failure { rows, why }) = drive(target, written).await? else {
+        return Ok(Committed::Done);
+    };
+    // Only a check that fails returns a row.
+    match rows.first().map(Row::head::<(u8, u8)>).transpose()? {
+        Some((shard, 0)) => Err(StoreError::Fenced { shard }),
         // SQLite shows a transaction only after it has synced it, so a repetition need not write.
-        Err(Undone::Checked(row)) => match row.head::<(u8, u8)>()? {
-            (shard, 0) => Err(StoreError::Fenced { shard }),
-            _ => Ok(Committed::Again),
-        },
-        Err(Undone::Failed(why)) => Err(error::of_sqlite(why)),
+        Some(_) => Ok(Committed::Again),
+        None => Err(error::of_sqlite(why)),
     }
 }
 
-/// Runs a transaction. In a cluster it gets a thread: a busy runtime would keep the file locked between two
-/// statements, and with it the shared log of all nodes.
+/// Runs a transaction. In a cluster it gets a thread: a busy runtime would keep the permit to write, or the lock
+/// after an error, and so delay the shared log.
 async fn drive<T: Send + 'static>(
     target: Target<'_>,
     transaction: BoxFuture<'static, T>,
@@ -124,7 +113,7 @@ async fn drive<T: Send + 'static>(
         .ok_or_else(|| StoreError::Unknown("the transaction's thread has ended".into()))
 }
 
-pub(crate) async fn read(database: &Database, read: &Read) -> Result<Lists, StoreError> {
-    let lists = database.run(async move |connection| lists(connection, read, None).await);
+pub(crate) async fn read(pool: &Pool, read: &Read) -> Result<Lists, StoreError> {
+    let lists = pool.run(async move |connection| lists(connection, read, None).await);
     lists.await.map_err(error::of_sqlite)
 }

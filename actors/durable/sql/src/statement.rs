@@ -12,6 +12,8 @@ use umbel_database::sqlx::{self, Any, AssertSqlSafe, SqlSafeStr, SqlStr};
 pub(crate) enum Argument {
     Number(i64),
     Text(String),
+    /// Text that the database gets as bytes, so that it finds a part without counting characters.
+    Bytes(String),
 }
 
 /// The way in which statements reach a database.
@@ -40,6 +42,7 @@ impl Route {
                 |query, it| match it {
                     Argument::Number(number) => query.bind(number),
                     Argument::Text(text) => query.bind(text),
+                    Argument::Bytes(text) => query.bind(text.into_bytes()),
                 },
             )),
             Self::Pooled => {
@@ -84,18 +87,25 @@ fn written(sql: &str, arguments: &[Argument]) -> String {
             part[..part.len() - rest.len()].parse().expect("`$` begins a parameter");
         match &arguments[number - 1] {
             Argument::Number(number) => drop(write!(text, "({number})")),
-            Argument::Text(value) => {
-                text.push_str("E'");
-                for piece in value.split_inclusive(['\'', '\\']) {
-                    text.push_str(piece);
-                    text.extend(piece.chars().next_back().filter(|it| matches!(it, '\'' | '\\')));
-                }
-                text.push('\'');
+            Argument::Text(value) => quote(value, &mut text),
+            Argument::Bytes(value) => {
+                text.push_str("convert_to(");
+                quote(value, &mut text);
+                text.push_str(", 'UTF8')");
             }
         }
         text.push_str(rest);
     }
     text
+}
+
+fn quote(value: &str, text: &mut String) {
+    text.push_str("E'");
+    for piece in value.split_inclusive(['\'', '\\']) {
+        text.push_str(piece);
+        text.extend(piece.chars().next_back().filter(|it| matches!(it, '\'' | '\\')));
+    }
+    text.push('\'');
 }
 
 impl Argument {

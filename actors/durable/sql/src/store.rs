@@ -15,6 +15,7 @@ use umbel_durable::store::{Deployment, Posted, Read, shard_of};
 use umbel_durable::{DurableError, Letter, Store, StoreError};
 
 use crate::additions::Additions;
+use crate::arguments::Values;
 use crate::error::{self, OpenStoreError};
 use crate::lock::Lock;
 use crate::pools::Pools;
@@ -93,6 +94,8 @@ struct Inner {
     traces: OnceLock<Arc<dyn Traces>>,
     /// `None` on SQLite.
     postgres: Option<Postgres>,
+    /// The way in which SQLite gets values.
+    values: Values,
     lock: Arc<Mutex<Option<(Lock, Deployment)>>>,
 }
 
@@ -127,6 +130,11 @@ impl SqlStore {
             if let Some(&version) = database.migrate(MODULE, MIGRATIONS).await?.ahead.last() {
                 return Err(OpenStoreError::Newer(version));
             }
+            let mut values = Values::Escaped;
+            match &postgres {
+                Some(_) => postgres::upgrade(&database).await,
+                None => values = sqlite::values(&database).await?,
+            }
             let additions = Some(Additions::open(&database).await?);
             let probe = database_probe(database.url().path()).filter(|_| postgres.is_none());
             let store = Self(Arc::new(Inner {
@@ -136,6 +144,7 @@ impl SqlStore {
                 searches: Searches::default(),
                 traces: OnceLock::new(),
                 postgres,
+                values,
                 lock: Arc::default(),
             }));
             // The program's build chooses the release of SQLite. Any other failure can pass by itself.
@@ -202,7 +211,7 @@ impl SqlStore {
     /// Returns the same store with a small pool of its own, unless its database is in memory.
     pub(crate) fn with_own_pool(&self) -> Option<Self> {
         let database = self.database().with_own_pool(DEDICATED_CONNECTIONS)?;
-        let postgres = self.postgres().map(|it| Postgres::by(it.route));
+        let postgres = self.postgres().map(|it| Postgres::by(it.route, &database));
         Some(Self(Arc::new(Inner {
             pools: Pools::only(database),
             additions: None,
@@ -210,6 +219,7 @@ impl SqlStore {
             searches: Searches::default(),
             traces: OnceLock::new(),
             postgres,
+            values: self.0.values,
             lock: self.0.lock.clone(),
         })))
     }
@@ -269,7 +279,7 @@ impl SqlStore {
 
     pub(crate) fn target(&self) -> sqlite::Target<'_> {
         let is_shared = self.0.lock.lock().as_ref().is_some_and(|(_, it)| *it != Deployment::Alone);
-        sqlite::Target { database: self.pools().of_sqlite(), is_shared }
+        sqlite::Target { pool: self.pools().writer(), values: self.0.values, is_shared }
     }
 
     /// Checks that SQLite can serve a deployment, and locks its file.

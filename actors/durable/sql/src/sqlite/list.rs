@@ -1,7 +1,7 @@
 //! The reading of rows.
 
 use futures_util::TryStreamExt;
-use umbel_database::sqlx::{self, AnyConnection, Executor, SqlSafeStr};
+use umbel_database::sqlx::{self, AnyConnection, AssertSqlSafe, Either, Executor, SqlSafeStr};
 use umbel_durable::store::{LIST_BYTES, Read};
 
 use super::statements as sql;
@@ -9,26 +9,42 @@ use crate::arguments;
 use crate::rows::{Lists, Row};
 use crate::statement::{Argument, Route};
 
-/// Reads each list on its own, but for mail that the caller has read. The stamps come last, so they are not older
-/// than any row.
+/// Reads the lists, but for mail that the caller has read. The stamps come last, so they are not older than any row.
 pub(super) async fn lists(
     connection: &mut AnyConnection,
     read: &Read,
     mail: Option<Vec<Row>>,
 ) -> Result<Lists, sqlx::Error> {
+    let shards = if read.mail.is_empty() { sql::READ_STAMPS } else { sql::READ_SHARDS };
     let parts = [
-        (sql::READ_STATES, !read.states.is_empty()),
-        (sql::READ_RECEIPTS, !read.receipts.is_empty()),
-        (sql::READ_MAIL, !read.mail.is_empty() && mail.is_none()),
-        (sql::READ_SHARDS, true),
+        (!read.states.is_empty()).then_some((0, sql::READ_STATES)),
+        (!read.receipts.is_empty()).then_some((1, sql::READ_RECEIPTS)),
+        (!read.mail.is_empty() && mail.is_none()).then_some((2, sql::READ_MAIL)),
     ];
-    let arguments = arguments::of_read(read);
+    let mut parts = Vec::from_iter(parts.into_iter().flatten()).into_iter();
     let mut lists = [Vec::new(), Vec::new(), mail.unwrap_or_default(), Vec::new()];
-    for (at, (sql, is_wanted)) in parts.into_iter().enumerate() {
-        if is_wanted {
-            lists[at] = list(connection, sql, arguments.clone()).await?;
+    // One request reads all lists. Only its end can cut a list short, and the rest then needs another one.
+    'request: while !parts.as_slice().is_empty() {
+        let script: String =
+            parts.clone().flat_map(|(_, sql)| [sql, ";"]).chain([shards]).collect();
+        let script = Route::Direct.statement(AssertSqlSafe(script), arguments::of_read(read));
+        let mut results = connection.fetch_many(script);
+        for (at, _) in parts.by_ref() {
+            let mut bytes = 0;
+            while let Some(Either::Right(row)) = results.try_next().await? {
+                let row = Row(row);
+                bytes += row.value().len();
+                lists[at].push(row);
+                if bytes >= LIST_BYTES {
+                    continue 'request;
+                }
+            }
         }
+        lists[3].extend(results.try_next().await?.and_then(Either::right).map(Row));
+        return Ok(lists);
     }
+    let shards = Route::Direct.statement(shards, arguments::of_read(read));
+    lists[3].extend(connection.fetch_optional(shards).await?.map(Row));
     Ok(lists)
 }
 

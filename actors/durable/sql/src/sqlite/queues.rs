@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use umbel_database::Database;
 use umbel_database::sqlx::{self, AnyConnection};
 use umbel_durable::__private::{ALL_KEYS, Queued, Share, merged};
 use umbel_durable::StoreError;
 use umbel_durable::store::shard_of;
 
 use super::list::{list, lists};
+use super::pool::Pool;
 use super::statements as sql;
 use crate::search::{Found, Search, Stop};
 use crate::statement::Argument;
@@ -45,8 +45,8 @@ struct Reader<'a> {
     stops: Vec<Stop>,
 }
 
-pub(crate) async fn read(database: &Database, search: &Search<'_>) -> Result<Found, StoreError> {
-    let found = database.run(async move |connection| {
+pub(crate) async fn read(pool: &Pool, search: &Search<'_>) -> Result<Found, StoreError> {
+    let found = pool.run(async move |connection| {
         let skipped = search.read.skipped.iter().map(|it| &**it).collect();
         let reader =
             Reader { connection, search, skipped, chosen: BTreeMap::new(), stops: Vec::new() };

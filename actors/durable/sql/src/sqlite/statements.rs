@@ -21,6 +21,29 @@ macro_rules! shards {
     };
 }
 
+/// Expands to a check. If the query has a row, the check returns that, and then fails, which ends its script.
+/// Only a trigger can call `RAISE`, so the error is that of malformed JSON.
+macro_rules! check {
+    ($query:literal) => {
+        concat!(
+            "WITH objection (head) AS (",
+            $query,
+            " LIMIT 1) SELECT json(iif(r.key = 0, head, '!')) FROM objection CROSS JOIN json_each('[0,1]') r;"
+        )
+    };
+}
+
+/// Expands to the packed or escaped value of an entry in a commit.
+macro_rules! value {
+    ($name:literal) => {
+        concat!(
+            "coalesce(CAST(substr($11, value->>'start', value->>'bytes') AS TEXT), value->>'",
+            $name,
+            "')"
+        )
+    };
+}
+
 pub(crate) const CLAIM: &str = "
     INSERT INTO umbel_shard (kind, shard, stamp, version, events)
     SELECT $1, value, $3, 1, 0 FROM json_each($2) WHERE true
@@ -28,21 +51,23 @@ pub(crate) const CLAIM: &str = "
     SELECT json_array(shard, version, events)
     FROM json_each($2) w CROSS JOIN umbel_shard WHERE kind = $1 AND shard = w.value";
 
-/// Returns the first shard that lacks its old stamp, and whether the commit is a repetition.
-pub(super) const CHECK_SHARDS: &str = "
-    SELECT json_array(value->>'shard',
+/// Fails with the first shard that lacks its old stamp, and whether the commit is a repetition.
+pub(super) const CHECK_SHARDS: &str = check!(
+    "SELECT json_array(value->>'shard',
         EXISTS (SELECT 1 FROM umbel_shard WHERE kind = $1 AND shard >= value->>'shard' AND stamp = $2))
     FROM json_each($3)
-    WHERE value->>'stamp' IS NOT (SELECT stamp FROM umbel_shard WHERE kind = $1 AND shard = value->>'shard')
-    LIMIT 1;";
+    WHERE value->>'stamp' IS NOT (SELECT stamp FROM umbel_shard WHERE kind = $1 AND shard = value->>'shard')"
+);
 
-/// Returns the shard of the first mail that is missing, and deletes the mail.
-pub(super) const TAKE: &str = "
-    SELECT json_array(w.value->>'shard', 0) FROM json_each($4) w
+/// Fails with the shard of the first mail that is missing, or else deletes the mail.
+pub(super) const TAKE: &str = concat!(
+    check!(
+        "SELECT json_array(w.value->>'shard', 0) FROM json_each($4) w
     WHERE (SELECT m.kind = $1 AND m.due = w.value->>'due' AND m.id = w.value->>'id'
-        FROM umbel_mail m WHERE m.n = w.value->>'n') IS NOT 1
-    LIMIT 1;
-    DELETE FROM umbel_mail WHERE n IN (SELECT value->>'n' FROM json_each($4));";
+        FROM umbel_mail m WHERE m.n = w.value->>'n') IS NOT 1"
+    ),
+    "DELETE FROM umbel_mail WHERE n IN (SELECT value->>'n' FROM json_each($4));"
+);
 
 pub(super) const STAMP: &str = "
     INSERT OR REPLACE INTO umbel_shard (kind, shard, stamp, version, events)
@@ -61,26 +86,35 @@ pub(super) const DELETE: &str = "
         SELECT s.rowid FROM json_each($6) w CROSS JOIN umbel_state s INDEXED BY umbel_state_key
         WHERE s.kind = $1 AND s.key = w.value);";
 
-pub(super) const WRITE_STATES: &str = "
-    INSERT INTO umbel_state (kind, key, format, state)
-    SELECT $1, value->>'key', value->>'format', value->>'state' FROM json_each($7) WHERE true
-    ON CONFLICT (kind, key) DO UPDATE SET format = excluded.format, state = excluded.state;";
+pub(super) const WRITE_STATES: &str = concat!(
+    "INSERT INTO umbel_state (kind, key, format, state)
+    SELECT $1, value->>'key', value->>'format', ",
+    value!("state"),
+    " FROM json_each($7) WHERE true
+    ON CONFLICT (kind, key) DO UPDATE SET format = excluded.format, state = excluded.state;"
+);
 
-pub(super) const POST: &str = "
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, name, repeat, error, message)
+pub(super) const POST: &str = concat!(
+    "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, name, repeat, error, message)
     SELECT value->>'kind', value->>'shard', value->>'due', value->>'id', value->>'sent', value->>'attempts',
-        value->>'key', value->>'name', value->>'repeat', value->>'error', value->>'message'
-    FROM json_each($8);";
+        value->>'key', value->>'name', value->>'repeat', value->>'error', ",
+    value!("message"),
+    " FROM json_each($8);"
+);
 
-pub(super) const WRITE_RECEIPTS: &str = "
-    INSERT INTO umbel_receipt (kind, key, id, digest, until, answer)
-    SELECT $1, value->>'key', value->>'id', value->>'digest', value->>'until', value->>'answer'
-    FROM json_each($9);";
+pub(super) const WRITE_RECEIPTS: &str = concat!(
+    "INSERT INTO umbel_receipt (kind, key, id, digest, until, answer)
+    SELECT $1, value->>'key', value->>'id', value->>'digest', value->>'until', ",
+    value!("answer"),
+    " FROM json_each($9);"
+);
 
-pub(super) const WRITE_EVENTS: &str = "
-    INSERT INTO umbel_event (kind, shard, number, at, key, event)
-    SELECT $1, value->>'shard', value->>'number', value->>'at', value->>'key', value->>'event'
-    FROM json_each($10);";
+pub(super) const WRITE_EVENTS: &str = concat!(
+    "INSERT INTO umbel_event (kind, shard, number, at, key, event)
+    SELECT $1, value->>'shard', value->>'number', value->>'at', value->>'key', ",
+    value!("event"),
+    " FROM json_each($10);"
+);
 
 pub(super) const READ_STATES: &str = "
     SELECT json_array(w.key, s.format), s.state
@@ -115,6 +149,11 @@ pub(super) const READ_SHARDS: &str = "
                 WHERE kind = $1 AND shard = w.value AND due > $7 AND due < 9223372036854775807
                 ORDER BY due LIMIT 1))
             FROM json_each($5) w)))";
+
+/// The same as [`READ_SHARDS`] for a read without mail.
+pub(super) const READ_STAMPS: &str = "
+    SELECT '[' || json_group_array((SELECT stamp FROM umbel_shard WHERE kind = $1 AND shard = w.value)) || ',[]]'
+    FROM json_each($2) w";
 
 pub(crate) const EVENTS: &str = "
     SELECT json_group_array(json_array(shard, events)), '' FROM umbel_shard WHERE kind = $1

@@ -72,6 +72,17 @@ async fn a_database_with_queues_of_version_1_opens_with_all_its_contents(site: &
     check(site, &store).await;
 }
 
+on!(postgres: a_database_with_commits_of_version_1_opens_with_all_its_contents);
+async fn a_database_with_commits_of_version_1_opens_with_all_its_contents(site: &Site) {
+    let script = include_str!("../../src/postgres/commits-1.sql");
+    load_2(site).await;
+    site.execute(script).await;
+    site.execute(include_str!("formats/commits-1-postgres.sql")).await;
+    let migrations = [Migration::new(1, "packed values", script)];
+    site.admin.migrate("umbel-durable-commits", &migrations).await.unwrap();
+    check(site, &site.open().await).await;
+}
+
 pub(crate) async fn load_2(site: &Site) {
     load_1(site).await;
     site.execute(CHANGES_2).await;

@@ -92,7 +92,7 @@ async fn an_ask_takes_effect_once_if_a_read_a_commit_or_its_answer_is_lost(site:
 on!(postgres, pgbouncer: transfers_keep_their_sum_while_connections_are_ended);
 async fn transfers_keep_their_sum_while_connections_are_ended(site: &Site) {
     const END: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
-        WHERE datname = current_database() AND pid <> pg_backend_pid() AND query LIKE '%umbel_commit_1%'
+        WHERE datname = current_database() AND pid <> pg_backend_pid() AND query LIKE '%umbel_commit_%'
         AND query NOT LIKE '%pg_stat_activity%'";
     let bank = Bank::start(&site.open().await).await;
     let (transfers, ended) = (Cell::new(0), Cell::new(0));

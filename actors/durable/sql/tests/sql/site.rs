@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use umbel::database::sqlx::{AssertSqlSafe, Executor, Row};
 use umbel::database::{Database, DatabaseOptions, Transaction};
+use umbel::durable::store::Deployment;
 use umbel::durable::{MemoryStore, SqlStore, Store};
 use umbel_testkit::postgres::{IGNORED, PgBouncer, Server, binaries};
 use url::Url;
@@ -44,6 +45,11 @@ impl Site {
     pub(crate) async fn model() -> Option<Self> {
         let site = Self::new("sqlite::memory:".into(), Host::Memory).await;
         Some(Self { model: Some(MemoryStore::new()), ..site })
+    }
+
+    /// Returns a site where each store has its own database in memory.
+    pub(crate) async fn memory() -> Option<Self> {
+        Some(Self::new("sqlite::memory:".into(), Host::Memory).await)
     }
 
     pub(crate) async fn sqlite() -> Option<Self> {
@@ -98,6 +104,13 @@ impl Site {
     /// Opens a store with connections of its own, as a further process would.
     pub(crate) async fn open(&self) -> SqlStore {
         SqlStore::new(database(&self.url).await).await.unwrap()
+    }
+
+    /// Opens a store that uses its connections as it does for actors.
+    pub(crate) async fn attached(&self) -> SqlStore {
+        let store = self.open().await;
+        store.attach(Deployment::Alone).unwrap();
+        store
     }
 
     /// Opens a store, or returns the model.

@@ -116,6 +116,16 @@ async fn a_limited_role_and_a_standby_open_without_queues() {
     limited.queues().unwrap().pause(KIND, "a").await.unwrap();
     commits(&limited).await;
 
+    for lack in [
+        "REVOKE EXECUTE ON FUNCTION umbel_commit_2 FROM PUBLIC",
+        "DROP FUNCTION umbel_commit_2; DELETE FROM umbel_migrations WHERE module = 'umbel-durable-commits'",
+    ] {
+        owner.pool().execute(lack).await.unwrap();
+        let limited = open(&format!("{url}&user=app")).await;
+        commits(&limited).await;
+        assert!(limited.queues().is_some());
+    }
+
     owner.pool().execute("REVOKE EXECUTE ON FUNCTION umbel_change_1 FROM PUBLIC").await.unwrap();
     commits(&open(&format!("{url}&user=app")).await).await;
 
