@@ -5,9 +5,13 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, HashMap};
+use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use umbel_actors::supervision::__private::contained::Contained;
 
 use crate::rows::State;
@@ -15,10 +19,16 @@ use crate::rows::State;
 /// The memory of an entry beside its key, its text and its value.
 const ENTRY_BYTES: usize = 256;
 
+/// The time for which a decoding is valid. A decoder may read a clock, for example to drop expired items.
+const AGE_MAX: Duration = Duration::from_secs(1);
+
+/// The number of expired entries that one call drops, so that no turn pays for all of them.
+const EXPIRED_AT_ONCE: usize = 2;
+
 /// A table that drops its oldest entries. It never drops a value under its lock, because that runs a user's code.
 pub(crate) struct HotStates {
     table: Mutex<Table>,
-    bytes_max: usize,
+    bytes_max: AtomicUsize,
 }
 
 /// The results of earlier work on one text.
@@ -27,6 +37,8 @@ pub(crate) struct Hot {
     pub(crate) value: Option<Contained<Box<dyn Any + Send>>>,
     /// An estimate of the memory of the value.
     pub(crate) value_bytes: usize,
+    /// The time at which the text first came to the table.
+    pub(crate) since: Option<Instant>,
     /// True if a method with `&self` has had the value.
     pub(crate) was_read: bool,
     /// True if the type is known to read all of the text, so that a write has nothing to merge.
@@ -52,38 +64,62 @@ struct Entry {
 
 impl HotStates {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { table: Mutex::default(), bytes_max }
+        Self { table: Mutex::default(), bytes_max: bytes_max.into() }
     }
 
-    /// Takes the value of a key, if it was decoded from the current state.
+    /// Sets the bound, which the next turn enforces.
+    pub(crate) fn set_bytes_max(&self, bytes_max: usize) {
+        self.bytes_max.store(bytes_max, Relaxed);
+    }
+
+    /// Takes the value of a key, if it was decoded from the current state a short time ago.
     pub(crate) fn take(&self, key: &str, is_current: impl FnOnce(&State) -> bool) -> Hot {
-        let mut table = self.table.lock();
-        let Some(number) = table.numbers.get(key).copied() else { return Hot::default() };
-        if let Some(entry) = table.entries.get_mut(&number).filter(|it| is_current(&it.state)) {
-            return Hot { value: entry.hot.value.take(), ..entry.hot };
-        }
-        let _outdated = table.remove(number);
-        drop(table);
-        Hot::default()
+        self.edit(|table, now| {
+            let Some(number) = table.numbers.get(key).copied() else {
+                return (Hot::default(), None);
+            };
+            let entry = table.entries.get_mut(&number);
+            let Some(Entry { hot, .. }) =
+                entry.filter(|it| !it.is_expired(now) && is_current(&it.state))
+            else {
+                return (Hot::default(), table.remove(number));
+            };
+            table.bytes -= take(&mut hot.value_bytes);
+            (Hot { value: hot.value.take(), ..*hot }, None)
+        })
     }
 
     /// Replaces the entry of a key. The value must have been decoded from `state`.
     pub(crate) fn put(&self, key: Arc<str>, state: State, hot: Hot) {
-        let entry = Entry { key, state, hot };
-        let Some(others_max) = self.bytes_max.checked_sub(entry.bytes()) else { return };
+        let mut entry = Entry { key, state, hot };
+        if entry.bytes() > self.bytes_max.load(Relaxed) {
+            return;
+        }
+        self.edit(|table, now| {
+            let replaced = table.numbers.get(&entry.key).copied().and_then(|it| table.remove(it));
+            let number = table.entries.keys().next_back().map_or(0, |it| it + 1);
+            entry.hot.since.get_or_insert(now);
+            table.bytes += entry.bytes();
+            table.numbers.insert(entry.key.clone(), number);
+            table.entries.insert(number, entry);
+            ((), replaced)
+        });
+    }
+
+    /// Runs a change that may remove an entry, and then enforces the bounds.
+    fn edit<R>(&self, change: impl FnOnce(&mut Table, Instant) -> (R, Option<Entry>)) -> R {
+        let now = Instant::now();
         let mut evicted = Vec::new();
         let mut table = self.table.lock();
-        let _replaced = table.numbers.get(&entry.key).copied().and_then(|it| table.remove(it));
-        while table.bytes > others_max
-            && let Some(oldest) = table.entries.keys().next().copied()
+        let (result, _removed) = change(&mut table, now);
+        while let Some((&number, oldest)) = table.entries.first_key_value()
+            && (table.bytes > self.bytes_max.load(Relaxed)
+                || oldest.is_expired(now) && evicted.len() < EXPIRED_AT_ONCE)
         {
-            evicted.push(table.remove(oldest));
+            evicted.push(table.remove(number));
         }
-        let number = table.entries.keys().next_back().map_or(0, |it| it + 1);
-        table.bytes += entry.bytes();
-        table.numbers.insert(entry.key.clone(), number);
-        table.entries.insert(number, entry);
         drop(table);
+        result
     }
 
     /// Counts a read by the method at this position, and returns its number, from 1.
@@ -102,6 +138,10 @@ impl Table {
 }
 
 impl Entry {
+    fn is_expired(&self, now: Instant) -> bool {
+        self.hot.since.is_none_or(|it| now >= it + AGE_MAX)
+    }
+
     /// Returns the memory of the entry. The text counts, because the cache may have dropped it.
     fn bytes(&self) -> usize {
         ENTRY_BYTES + self.key.len() + self.state.json.len() + self.hot.value_bytes

@@ -310,6 +310,7 @@ fn decode_keeping<T: DeserializeOwned>(
     json: &str,
     ignored: &mut Ignored,
 ) -> Result<Decoded<T>, String> {
+    ignored.layout.names_types = true;
     let value = decode(json, ignored)?;
     let unknown = ignored.keep(json)?;
     ignored.layout.add::<T>(0);
@@ -320,7 +321,7 @@ fn decode_keeping<T: DeserializeOwned>(
 
 fn decode<T: DeserializeOwned>(json: &str, ignored: &mut Ignored) -> Result<T, String> {
     let mut reader = serde_json::Deserializer::from_str(json);
-    let layout = Layout::default();
+    let layout = std::mem::take(&mut ignored.layout);
     let value = serde_ignored::deserialize(Watched(&mut reader, &layout), ignored.recorder());
     ignored.layout = layout;
     match (value, reader.end()) {

@@ -139,8 +139,8 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start, method: usize) -> 
     if let Some(backdating) = turn.record.backdating() {
         backdating.await;
     }
-    if is_shared && turn.record.is_method {
-        share(&turn.record.start, Hot { is_complete: hot.is_complete, ..state.into_hot() });
+    if is_shared && answer.is_ok() {
+        share(&turn.record, state.into_hot(), &hot);
         return conclude(turn.record, answer, None, &Unknown::default(), &hot);
     }
     conclude(turn.record, answer, (!only_reads).then_some(&state.value as _), &state.unknown, &hot)
@@ -171,10 +171,17 @@ fn outlasts_read(setting: &Setting, start: &Start) -> bool {
         && !setting.has_warned.load(Ordering::Relaxed)
 }
 
-/// Leaves the value of a read to the next read.
-fn share(start: &Start, hot: Hot) {
+/// Leaves the value of a read to the next read, if a method has succeeded with it.
+fn share(record: &Record, hot: Hot, earlier: &Hot) {
+    let Record { start, is_method: true, is_deleted: false, refusal: None, mistake: None, .. } =
+        record
+    else {
+        return;
+    };
     if let Some(state) = &start.state {
-        start.hot.put(start.key.clone(), state.clone(), Hot { was_read: true, ..hot });
+        let hot =
+            Hot { was_read: true, is_complete: earlier.is_complete, since: earlier.since, ..hot };
+        start.hot.put(start.key.clone(), state.clone(), hot);
     }
 }
 

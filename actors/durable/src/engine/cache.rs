@@ -16,8 +16,9 @@ pub(super) struct Cache {
     young: Generation,
     old: Generation,
     young_bytes: usize,
+    old_bytes: usize,
     bytes_max: usize,
-    /// The decoded states, which displace no text. The engine only passes them to the turns.
+    /// The decoded states, in the room that the texts leave. The engine only passes them to the turns.
     pub(super) hot: Arc<HotStates>,
 }
 
@@ -27,14 +28,22 @@ type Generation = HashMap<Arc<str>, (u64, Option<State>)>;
 impl Cache {
     pub(super) fn new(bytes_max: usize) -> Self {
         let hot = Arc::new(HotStates::new(bytes_max / 2));
-        Self { young: Generation::new(), old: Generation::new(), young_bytes: 0, bytes_max, hot }
+        Self {
+            young: Generation::new(),
+            old: Generation::new(),
+            young_bytes: 0,
+            old_bytes: 0,
+            bytes_max,
+            hot,
+        }
     }
 
     /// Removes a state, and returns it if it belongs to this tenure.
     pub(super) fn take(&mut self, key: &str, tenure: u64) -> Known<State> {
         let young = self.young.remove(key);
         self.young_bytes -= young.as_ref().map_or(0, |(_, state)| bytes(key, state.as_ref()));
-        young.or_else(|| self.old.remove(key)).filter(|it| it.0 == tenure).map(|it| it.1)
+        let old = || self.old.remove(key).inspect(|it| self.old_bytes -= bytes(key, it.1.as_ref()));
+        young.or_else(old).filter(|it| it.0 == tenure).map(|it| it.1)
     }
 
     /// Adds the state of a key that was taken before.
@@ -44,10 +53,12 @@ impl Cache {
             return;
         }
         if self.young_bytes + bytes > self.bytes_max / 2 {
-            (self.old, self.young_bytes) = (take(&mut self.young), 0);
+            (self.old, self.old_bytes) = (take(&mut self.young), take(&mut self.young_bytes));
         }
         self.young_bytes += bytes;
         self.young.insert(key, (tenure, state));
+        let free_bytes = self.bytes_max - self.young_bytes - self.old_bytes;
+        self.hot.set_bytes_max(free_bytes.min(self.bytes_max / 2));
     }
 }
 

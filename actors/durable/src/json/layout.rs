@@ -3,7 +3,7 @@
 use std::any::type_name;
 use std::cell::{Cell, RefCell};
 
-/// Parts of the names of the types that a shared reference can change. Stable Rust has no trait for those.
+/// Parts of the names of the types that a shared reference can change. No stable trait covers all of them.
 const CELLS: [&str; 6] = ["Cell<", "Mutex<", "Lock<", "::Atomic", "dashmap::", "arc_swap::"];
 
 /// The observations of one decoding.
@@ -17,6 +17,8 @@ pub(super) struct Layout {
     pub(super) bytes: Cell<usize>,
     /// The sizes of the fields of the innermost struct so far.
     pub(super) field_bytes: Cell<usize>,
+    /// True if the names of the types are collected, which only a state needs.
+    pub(super) names_types: bool,
     types: RefCell<Vec<&'static str>>,
 }
 
@@ -26,10 +28,12 @@ impl Layout {
     pub(super) fn add<T>(&self, before: usize) {
         self.field_bytes.set(before + size_of::<T>());
         self.bytes.set(self.bytes.get() + size_of::<T>());
-        self.add_type(type_name::<T>());
+        // Numbers have the shortest names.
+        if type_name::<T>().len() > "usize".len() && self.names_types {
+            self.add_type(type_name::<T>());
+        }
     }
 
-    #[inline]
     fn add_type(&self, name: &'static str) {
         let mut types = self.types.borrow_mut();
         if !types.iter().rev().any(|it| std::ptr::eq(*it, name)) {

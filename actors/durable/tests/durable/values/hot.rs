@@ -10,6 +10,7 @@ use umbel::durable::{Actors, Durable, Failure, Options, Turn};
 
 use super::{Raw, Typed, raw, stored};
 use crate::bench::Bench;
+use crate::script::SECOND;
 
 thread_local! {
     /// The decodings, the encodings and the values of [`Bulk`]. serde's signatures have no room for them.
@@ -152,6 +153,36 @@ async fn decoded_states_are_bounded_by_their_memory_and_the_oldest_leave_first()
         counters.get(key).count().await.unwrap();
         assert_eq!(DECODED.get(), decodings, "{key}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn decoded_states_get_only_the_room_that_texts_leave() {
+    let options = Options::new().cache_bytes_max(26_000);
+    let (_system, counters) = run::<Counter>(&Bench::new(), options).await;
+    let before = ALIVE.get();
+    // The cache has room for 20 texts.
+    for (keys, alive) in [(0..10, 4), (10..20, 0)] {
+        for key in keys {
+            counters.get(key.to_string()).add(1).await.unwrap();
+        }
+        assert_eq!(ALIVE.get() - before, alive);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_decoded_state_expires_after_a_second_even_if_it_is_read() {
+    let (_system, counters) = run::<Counter>(&Bench::new(), Options::new()).await;
+    let before = ALIVE.get();
+    for key in ["idle", "a"] {
+        counters.get(key).add(1).await.unwrap();
+    }
+    DECODED.set(0);
+    for decodings in [0, 0, 1, 0] {
+        tokio::time::sleep(SECOND * 2 / 5).await;
+        counters.get("a").count().await.unwrap();
+        assert_eq!(DECODED.take(), decodings);
+    }
+    assert_eq!(ALIVE.get() - before, 1);
 }
 
 /// Declares a test of a state in whose `$part` a read can count. `$decodings` are those of two harmless reads.
