@@ -62,13 +62,12 @@ pub trait Cluster: HintTopics + 'static {
     /// Returns whether the holders of a kind have another store, after a comparison that takes at most `within`.
     fn has_other_store<'a>(&'a self, kind: &'a str, within: Duration) -> BoxFuture<'a, bool>;
 
-    /// Returns whether a kind is proved to run on another store. It waits only for `within` after its first comparison began.
-    fn runs_elsewhere(
-        &self,
-        kind: &'static str,
+    /// Returns whether a kind runs on another store, if a new comparison can prove that.
+    fn runs_elsewhere<'a>(
+        &'a self,
+        kind: &'a str,
         store: Arc<dyn Store>,
-        within: Duration,
-    ) -> BoxFuture<'_, bool>;
+    ) -> BoxFuture<'a, Option<bool>>;
 
     /// Returns whether this node wants to run a kind, and has not proved that its store is that of the others.
     fn doubts_store(&self) -> bool;

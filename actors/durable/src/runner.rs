@@ -133,9 +133,6 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start, method: usize) -> 
     if seen.is_some() && seen != state.value.encode(&state.unknown).ok() {
         warn_of_lost_change(&turn.record.setting, A::KIND);
     }
-    if let Some(check) = turn.record.check_of_receivers() {
-        check.await;
-    }
     if let Some(backdating) = turn.record.backdating() {
         backdating.await;
     }

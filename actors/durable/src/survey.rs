@@ -53,7 +53,7 @@ async fn run(system: System, health: Arc<Health>, shared: Weak<Shared>) {
             let store = &*shared.store;
             let survey = async {
                 let mut backlogs = store.survey(wall).await?;
-                misplaced.rename(&shared, &mut backlogs, wall).await?;
+                misplaced.report(&shared, &mut backlogs, wall).await;
                 let pauses = pauses(&shared, &backlogs).await?;
                 Ok((backlogs, lag::measure(store, wall).await?, pauses))
             };

@@ -116,7 +116,6 @@ impl Parts {
             kind: self.kind,
             system: self.shared.system.clone(),
             store: self.shared.store.clone(),
-            cluster: self.shared.cluster.clone(),
             options,
             turn_seconds: metrics::histogram!("umbel_durable_turn_seconds", "kind" => self.kind),
             has_warned: false.into(),

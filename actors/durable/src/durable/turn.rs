@@ -19,9 +19,8 @@ use crate::durable::methods::Implements;
 use crate::durable::reference::Reference;
 use crate::durable::{Durable, Failure};
 use crate::engine::{Effects, Start};
-use crate::home::Cluster;
 use crate::json;
-use crate::limits::{self, COMPARE_WITHIN, TURN_BYTES_MAX, TURN_ITEMS_MAX};
+use crate::limits::{self, TURN_BYTES_MAX, TURN_ITEMS_MAX};
 use crate::options::Options;
 use crate::store::{Posted, Store};
 use crate::trace;
@@ -58,7 +57,6 @@ pub(crate) struct Setting {
     pub(crate) kind: &'static str,
     pub(crate) system: System,
     pub(crate) store: Arc<dyn Store>,
-    pub(crate) cluster: Option<Arc<dyn Cluster>>,
     pub(crate) options: Arc<Options>,
     pub(crate) turn_seconds: metrics::Histogram,
     /// True once the change of a reading turn was logged. No value then outlasts a read.
@@ -154,7 +152,7 @@ impl<A: Durable> Turn<A> {
     /// Sends a message. It takes effect exactly once, or becomes a dead letter. The messages of one actor to
     /// another keep their order, except those that fail.
     ///
-    /// The receiver needs the same database. The turn fails if its cluster runs that kind on another one.
+    /// The receiver needs the same database. Otherwise the message waits in this one, and the node logs an error.
     pub fn send(&mut self, letter: impl Into<Letter>) {
         if let Some(mut posted) = self.record.accept(letter.into().0, |it| it.mail.message.len()) {
             trace::attach(&mut posted.mail.message, self.system().traces());
@@ -227,31 +225,6 @@ impl Record {
         let (mail, own) = (&mut self.effects.mail, self.start.reminder.as_deref());
         mail.iter().find(|it| it.mail.repeat.is_some())?;
         Some(Box::pin(catch_up::backdate(&*self.setting.store, mail, since, own)))
-    }
-
-    /// Returns the check that the receivers read the database in which their mail is stored, if the turn needs one.
-    pub(crate) fn check_of_receivers(&mut self) -> Option<BoxFuture<'_, ()>> {
-        let Self { setting, effects, mistake, .. } = self;
-        let Setting { kind: own, store, cluster, options, .. } = &**setting;
-        let cluster = cluster.as_ref()?;
-        let mut kinds =
-            Vec::from_iter(effects.mail.iter().map(|it| it.kind).filter(|it| it != own));
-        kinds.sort_unstable();
-        kinds.dedup();
-        if kinds.is_empty() {
-            return None;
-        }
-        let within = COMPARE_WITHIN.min(options.turn_within / 4) / kinds.len() as u32;
-        Some(Box::pin(async move {
-            for kind in kinds {
-                if cluster.runs_elsewhere(kind, store.clone(), within).await {
-                    mistake.get_or_insert(format!(
-                        "`{own}` cannot send to `{kind}`, which runs on another database: give both the same \
-                         one, or call it from an async method with `once(turn.id())`"
-                    ));
-                }
-            }
-        }))
     }
 
     fn reminder(

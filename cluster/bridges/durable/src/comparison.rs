@@ -5,8 +5,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::sync::{Mutex, SetOnce};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
 use umbel_actors::System;
 use umbel_durable::store::SHARDS;
 use umbel_durable::{Failover, Store};
@@ -34,9 +34,6 @@ pub(crate) struct Comparison {
     /// The start of the last comparison. It is locked until that has ended.
     began: Mutex<Option<Instant>>,
     differs: parking_lot::Mutex<Option<bool>>,
-    created: Instant,
-    /// Set at the end of the first round, also if that has no result.
-    has_tried: SetOnce<()>,
 }
 
 impl Comparison {
@@ -46,28 +43,12 @@ impl Comparison {
         kind: &'static str,
         name: String,
     ) -> Self {
-        Self {
-            owned,
-            store,
-            kind,
-            name,
-            began: Mutex::default(),
-            differs: None.into(),
-            created: Instant::now(),
-            has_tried: SetOnce::new(),
-        }
+        Self { owned, store, kind, name, began: Mutex::default(), differs: None.into() }
     }
 
     /// Returns whether the last comparison with a result has found another store.
     pub(crate) fn differs(&self) -> Option<bool> {
         *self.differs.lock()
-    }
-
-    /// Waits for the end of the first round, until `within` after its start.
-    pub(crate) async fn first_round(&self, within: Duration) {
-        if !self.has_tried.initialized() && self.created.elapsed() < within {
-            let _ = timeout_at(self.created + within, self.has_tried.wait()).await;
-        }
     }
 
     /// Compares the stores, unless that has just happened. Returns whether they are the same, if this call proves it.
@@ -98,7 +79,6 @@ pub(crate) async fn repeat(comparison: Weak<Comparison>, system: System) {
         loop {
             let Some(current) = comparison.upgrade() else { return };
             let is_same = current.refresh().await;
-            let _ = current.has_tried.set(());
             // The store can have a lock that the next one needs.
             drop(current);
             sleep(if is_same == Some(true) { SAME_PAUSE } else { DOUBT_PAUSE }).await;

@@ -12,7 +12,6 @@ use crate::log::error;
 /// The kind whose stamps are the marks. No durable actor can have it.
 const KIND: &str = "$umbel/marks/1";
 
-#[derive(Clone)]
 pub(crate) struct StoreMarks {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) kind: &'static str,

@@ -101,30 +101,6 @@ impl Nodes {
         own.unwrap_or_else(|| others.any(|(_, it)| it.differs() == Some(true)))
     }
 
-    fn comparison(&self, kind: &'static str, store: Arc<dyn Store>) -> Arc<Comparison> {
-        let start = || {
-            let new = Arc::new(Comparison::new(self.owned.clone(), store, kind, name(kind)));
-            let system = self.owned.node().system().clone();
-            self.runtime.spawn(comparison::repeat(Arc::downgrade(&new), system));
-            new
-        };
-        self.known.lock().comparisons.entry(kind).or_insert_with(start).clone()
-    }
-
-    /// Fails if this node has first declared a kind with another database, which would get all its calls.
-    async fn check_declared(&self, marks: StoreMarks) -> Result<(), StartError> {
-        let kind = marks.kind;
-        if compare_database(&self.owned, &name(kind), SHARDS as u16, Box::new(marks)).await
-            == Some(false)
-        {
-            self.known.lock().hosted.remove(kind);
-            return Err(StartError::Store(format!(
-                "cannot run the durable actors `{kind}`: they already run on another database; a cluster has one database for each kind"
-            )));
-        }
-        Ok(())
-    }
-
     async fn find(&self, kind: &'static str) -> Result<Entities<Shard>, String> {
         if let Some(shards) = self.known.lock().kinds.get(kind) {
             return Ok(shards.clone());
@@ -225,7 +201,7 @@ impl Cluster for Nodes {
         Box::pin(async move {
             self.hints.announce();
             let marks = StoreMarks { store, kind, failover };
-            require_database(&self.owned, &name(kind), Box::new(marks.clone()));
+            require_database(&self.owned, &name(kind), Box::new(marks));
             let began = Instant::now();
             let mut declared = self.declare(kind, &inbox).await;
             while matches!(declared, Err(OwnershipError::Unknown))
@@ -235,7 +211,7 @@ impl Cluster for Nodes {
                 declared = self.declare(kind, &inbox).await;
             }
             match declared {
-                Ok(()) => self.check_declared(marks).await,
+                Ok(()) => Ok(()),
                 // An outage of the database does not fail a start.
                 Err(OwnershipError::Unknown) if self.owned.has_lease() => {
                     let task = tokio::spawn(self.clone().declare_later(kind, inbox));
@@ -272,22 +248,23 @@ impl Cluster for Nodes {
     }
 
     fn compare_store(&self, kind: &'static str, store: Arc<dyn Store>) {
-        self.comparison(kind, store);
+        self.known.lock().comparisons.entry(kind).or_insert_with(|| {
+            let new = Arc::new(Comparison::new(self.owned.clone(), store, kind, name(kind)));
+            let system = self.owned.node().system().clone();
+            self.runtime.spawn(comparison::repeat(Arc::downgrade(&new), system));
+            new
+        });
     }
 
-    fn runs_elsewhere(
-        &self,
-        kind: &'static str,
+    fn runs_elsewhere<'a>(
+        &'a self,
+        kind: &'a str,
         store: Arc<dyn Store>,
-        within: Duration,
-    ) -> BoxFuture<'_, bool> {
+    ) -> BoxFuture<'a, Option<bool>> {
+        // A comparison uses only the store of these marks.
+        let marks = Box::new(StoreMarks { store, kind: "", failover: Failover::AfterLease });
         Box::pin(async move {
-            if self.known.lock().hosted.contains(kind) {
-                return false;
-            }
-            let comparison = self.comparison(kind, store);
-            comparison.first_round(within).await;
-            comparison.differs() == Some(true)
+            Some(!compare_database(&self.owned, &name(kind), SHARDS as u16, marks).await?)
         })
     }
 

@@ -243,11 +243,12 @@ impl Database {
 ///
 /// This node reports nothing of it, so the checks of other nodes do not wait for it.
 pub(crate) async fn compare(shared: &Shared, kind: &Kind, marks: Box<dyn Marks>) -> Option<bool> {
-    if let Some(declared) = shared.database(kind) {
+    if let Some(declared) = shared.database(kind).filter(|it| it.marks.address() == marks.address())
+    {
         if declared.refusal.lock().is_some() {
             return Some(false);
         }
-        if declared.own.lock().has_run && declared.marks.address() == marks.address() {
+        if declared.own.lock().has_run {
             return Some(true);
         }
     }

@@ -37,13 +37,13 @@ impl Stock {
 async fn reports_misplaced_mail(system: &System) {
     let is_reported = async || {
         let views = system.views().into_iter().filter_map(|(_, view)| view.durable());
-        views.flat_map(|it| it.read().kinds).any(|it| it.name == "Stock (wrong database)")
+        views.flat_map(|it| it.read().kinds).any(|it| it.name == "Stock (other database)")
     };
     until(MINUTE, "the mail is reported", is_reported).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_turn_that_sends_to_another_database_fails_and_a_call_reaches_it() {
+async fn mail_for_another_database_is_reported_and_a_call_reaches_that_database() {
     for is_on_one_node in [true, false] {
         let cluster = Cluster::new();
         let (a, b) = tokio::join!(cluster.member("a"), cluster.member("b"));
@@ -51,9 +51,8 @@ async fn a_turn_that_sends_to_another_database_fails_and_a_call_reaches_it() {
         let second = Durables::start(&host.owned, MemoryStore::new()).await.unwrap();
         second.run::<Stock>().await.unwrap();
         let orders = a.durables.run::<Order>().await.unwrap();
-        let why = orders.get("1").place().await.unwrap_err();
-        assert!(why.to_string().contains("runs on another database"), "{why}");
-        assert_eq!(cluster.1.tables().states("Order", None, 1), []);
+        orders.get("1").place().await.unwrap();
+        reports_misplaced_mail(a.node.system()).await;
 
         let stock = a.durables.actors::<Stock>();
         stock.get("tea").reserve().tell().await.unwrap();
@@ -65,26 +64,27 @@ async fn a_turn_that_sends_to_another_database_fails_and_a_call_reaches_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kind_runs_on_a_second_store_only_if_that_has_the_same_database() {
+async fn a_second_store_cannot_run_the_same_kind_but_can_pause_it_in_the_same_database() {
     let cluster = Cluster::new();
     let a = cluster.member("a").await;
     a.durables.run::<Stock>().await.unwrap();
     let other = Durables::start(&a.owned, MemoryStore::new()).await.unwrap();
-    let why = other.run::<Stock>().await.unwrap_err();
-    assert!(why.to_string().contains("another database"), "{why}");
-
+    other.run::<Stock>().await.unwrap_err();
     let same = Durables::start(&a.owned, cluster.1.clone()).await.unwrap();
-    same.run::<Order>().await.unwrap().get("1").place().await.unwrap();
-    same.run::<Stock>().await.unwrap().get("tea").reserve().await.unwrap();
+    same.actors::<Stock>().pause(Keys::All).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn mail_is_reported_if_its_kind_starts_later_on_another_database() {
+async fn a_new_node_reports_misplaced_mail_and_the_right_database_delivers_it() {
     let cluster = Cluster::new();
     let (a, b) = tokio::join!(cluster.member("a"), cluster.member("b"));
     a.durables.run::<Order>().await.unwrap().get("1").place().await.unwrap();
     Durables::start(&b.owned, MemoryStore::new()).await.unwrap().run::<Stock>().await.unwrap();
-    reports_misplaced_mail(a.node.system()).await;
+    reports_misplaced_mail(cluster.member("c").await.node.system()).await;
+    b.node.leave(MINUTE).await;
+    a.durables.run::<Stock>().await.unwrap();
+    let is_delivered = async || cluster.1.tables().states("Stock", None, 1).len() == 1;
+    until(MINUTE, "the mail is delivered", is_delivered).await;
 }
 
 #[tokio::test(start_paused = true)]
