@@ -171,6 +171,8 @@ pub mod pages {
     pub mod monitoring {}
     #[doc = include_str!("../docs/operations/placement.md")]
     pub mod placement {}
+    #[doc = include_str!("../docs/operations/sizing.md")]
+    pub mod sizing {}
     #[doc = include_str!("../docs/reference/methods.md")]
     pub mod methods {}
 }
