@@ -46,16 +46,19 @@ pub(super) fn serve<H: Host>() -> Result<()> {
 
 async fn run<H: Host>(host: &H, name: &str, size: u64) -> Result<()> {
     let (total, reported) = Total::new();
+    // An actor of actix drops its backlog when its last address is gone.
+    let mut addresses = Vec::new();
     match name {
         "ping_pong" => ping_pong(host, size, total).await,
         "dictionary" => dictionary(host, size, total).await,
         "ring" => ring(host, size, total).await,
-        "throughput" => throughput(host, size, total).await,
+        "throughput" => addresses = throughput(host, size, total).await,
         "create" => create(host, size, total).await,
         "skynet" => skynet(host, size, total).await,
         _ => bail!("there is no workload {name}"),
     }
     ensure!(reported.await? == size * (size + 1) / 2, "the result of {name} is wrong");
+    drop(addresses);
     Ok(())
 }
 
@@ -192,7 +195,7 @@ impl<H: Host> Role<H> for Member<H> {
     }
 }
 
-async fn throughput<H: Host>(host: &H, tells: u64, total: Arc<Total>) {
+async fn throughput<H: Host>(host: &H, tells: u64, total: Arc<Total>) -> Vec<H::Address<Adder>> {
     let mut adders = Vec::new();
     for _ in 0..WORKERS {
         adders.push(host.start(Adder::new(tells / WORKERS, &total)).await);
@@ -200,6 +203,7 @@ async fn throughput<H: Host>(host: &H, tells: u64, total: Arc<Total>) {
     for number in 1..=tells {
         H::tell(&adders[(number % WORKERS) as usize], number).await;
     }
+    adders
 }
 
 async fn create<H: Host>(host: &H, actors: u64, total: Arc<Total>) {
