@@ -99,9 +99,11 @@ impl Observer {
 
     /// Returns the view that knows a kind, and the kind's name in the database.
     fn durable_view(&self, shown: &str) -> Result<(Arc<dyn DurableView>, String), String> {
-        let found = self.durable_readings().find_map(|(view, reading)| {
-            Some((view, reading.kinds.into_iter().find(|it| clean(&it.name) == shown)?.name))
+        let found = self.durable_readings().filter_map(|(view, reading)| {
+            Some((view, reading.kinds.into_iter().find(|it| clean(&it.name) == shown)?))
         });
+        // A second database may have rows of a kind that does not run on it.
+        let found = found.min_by_key(|(_, kind)| !kind.runs).map(|(view, kind)| (view, kind.name));
         found.ok_or_else(|| unknown(&self.me, shown))
     }
 

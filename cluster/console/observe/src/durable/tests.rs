@@ -52,6 +52,16 @@ fn late_mail_of_a_kind_that_no_node_runs_is_explained_by_that() {
 }
 
 #[test]
+fn late_mail_in_another_database_is_explained_by_that() {
+    let mut kind = row("a", false, (0, 60_000, 0));
+    kind.name.push_str(" (other database)");
+    assert_eq!(
+        status(vec![kind]),
+        ["The durable actors order have mail in a database that they do not use."]
+    );
+}
+
+#[test]
 fn stalled_projections_are_reported_once_by_the_latest_survey() {
     let with = |node, ms_ago, late: &[u64]| {
         let projection =

@@ -161,6 +161,14 @@ fn paused_mail(kind: &DurableKind) -> Option<Finding> {
 
 /// Only the rows of all nodes show that none runs a kind.
 fn not_run(kind: &DurableKind) -> Option<Finding> {
+    if let Some(name) = kind.name.strip_suffix(" (other database)") {
+        let title =
+            format!("The durable actors {name} have mail in a database that they do not use.");
+        let finding = waiting(kind, title)?
+            .cause("A message is stored in the database of its sender, and its receiver runs on another one.")
+            .next("Check the URLs, and give senders and receivers the same database.");
+        return Some(finding);
+    }
     let title = format!("The durable actors {} have mail, and no node runs them.", kind.name);
     let finding = waiting(kind, title)?
         .cause("No node that answers has called `Durables::run` for this kind, or the kind was renamed.")
