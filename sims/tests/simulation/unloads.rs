@@ -139,7 +139,10 @@ impl Instance {
         sometimes!(losses.is_empty() && format == 1, "an unload is clean in format 1");
         sometimes!(losses.is_empty() && format == 2, "an unload is clean in format 2");
         // In format 1, a move that was planned before the withdrawal can follow it.
-        self.resources.has_ended.store(losses.is_empty() && format == 2, Ordering::Relaxed);
+        let has_ended = losses.is_empty() && format == 2;
+        // In a shutdown the durable actors stay callable for other modules, until the system stops them.
+        let is_ending = owned.node().system().is_ending();
+        self.resources.has_ended.store(has_ended && !is_ending, Ordering::Relaxed);
         losses
     }
 }
