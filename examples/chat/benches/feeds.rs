@@ -1,13 +1,13 @@
 //! The delay and the memory of a feed: `cargo bench -p chat --bench feeds`.
 //!
 //! Two nodes in this process share a file of SQLite, and are linked by TLS over loopback.
-//! One holds all rooms, and the other has the readers.
+//! One holds all rooms, and the other has the readers. The targets are the time of three asks from a commit to its
+//! reader, and 2,048 bytes of heap for an idle reader.
 
 #![allow(unsafe_code, reason = "only a global allocator can count bytes")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::path::Path;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicIsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -15,7 +15,6 @@ use std::time::Duration;
 use axum::response::IntoResponse;
 use futures_util::{FutureExt, Stream, StreamExt};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -24,12 +23,9 @@ use umbel::durable::store::{self, Stored};
 use umbel::durable::{Actors, Durables, Failure, SqlStore, Store, StoreLog, Turn, Which};
 use umbel::live::{Feed, Recorded, Start};
 use umbel::ownership::Ownership;
-use umbel_testkit::harness::{self, Case, Latencies, Options, Sample};
 
-const ABOUT: &str =
-    "Measures the time from a commit to a reader on another node, beside a remote ask.
-The target is the time of three asks, which is 0.33 or more in the column umbel/peer.
-Then prints the heap bytes of an idle reader. The target is 2,048.";
+const ROUNDS: usize = 5;
+const STEPS: usize = 2_000;
 const LINE: &str = "Good morning! Who has the kettle?";
 const READERS: usize = 2_000;
 
@@ -97,12 +93,12 @@ impl Cluster {
         self.held.get(room).say(LINE.into()).await.unwrap();
     }
 
-    async fn measure(self, step: Step, ops: u64) -> Sample {
+    async fn measure(self, step: Step) -> Vec<Duration> {
         self.say("timed").await;
         let mut feed = self.remote.get("timed").events(Start::Latest(1));
         feed.recv().await.unwrap();
-        let (mut sum, mut latencies) = (Duration::ZERO, Latencies::new());
-        for _ in 0..ops {
+        let mut times = Vec::new();
+        for _ in 0..STEPS {
             let took = match step {
                 Step::Event => {
                     let arrival = async {
@@ -117,10 +113,9 @@ impl Cluster {
                 }
                 Step::Ask => self.ask().await,
             };
-            sum += took;
-            latencies.record(took);
+            times.push(took);
         }
-        Sample::without_details(ops, sum).with_latencies(latencies)
+        times
     }
 
     async fn ask(&self) -> Duration {
@@ -150,27 +145,32 @@ impl Cluster {
             readers.push(reader);
         }
         let bytes = (HEAP.bytes.load(Relaxed) - before) / READERS as isize;
-        eprintln!("idle reader, {form}, {} in a room: {bytes} bytes", READERS / rooms);
+        println!("idle reader, {form}, {} in a room: {bytes} bytes", READERS / rooms);
         readers
     }
 }
 
 fn main() -> Result<(), Failure> {
-    let options = Options::from_args(ABOUT, &[]);
-    let (folder, runtime) = (tempfile::tempdir()?, Rc::new(Runtime::new()?));
+    let (folder, runtime) = (tempfile::tempdir()?, Runtime::new()?);
     let (cluster, _parts) = runtime.block_on(Cluster::start(folder.path()))?;
-    let steps = [
-        ("umbel", Step::Event),
-        ("ask after a commit", Step::AskAfterCommit),
-        ("ask in a loop", Step::Ask),
+    let mut rows = [
+        ("commit to reader", Step::Event, Vec::new()),
+        ("ask after a commit", Step::AskAfterCommit, Vec::new()),
+        ("ask in a loop", Step::Ask, Vec::new()),
     ];
-    let cases = steps.map(|(peer, step)| {
-        let (runtime, cluster) = (runtime.clone(), cluster.clone());
-        Case::new("commit to reader", peer, json!({}), 2_000, move |ops| {
-            runtime.block_on(runtime.spawn(cluster.clone().measure(step, ops))).unwrap()
-        })
-    });
-    harness::run(&options, cases.into());
+    // The rows take turns, so that other load on the machine affects all of them.
+    for _ in 0..ROUNDS {
+        for (_, step, times) in &mut rows {
+            times.extend(runtime.block_on(runtime.spawn(cluster.clone().measure(*step)))?);
+        }
+    }
+    let mut of_event = None;
+    for (name, _, mut times) in rows {
+        times.sort();
+        let (median, p99) = (times[times.len() / 2], times[times.len() * 99 / 100]);
+        let ratio = of_event.get_or_insert(median).div_duration_f64(median);
+        println!("{name}: median {median:.0?}, p99 {p99:.0?}; an event takes {ratio:.1} of these");
+    }
 
     HEAP.is_on.store(true, Relaxed);
     runtime.block_on(async {

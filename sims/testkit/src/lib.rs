@@ -1,4 +1,4 @@
-//! Fixtures and the benchmark harness that several crates of Umbel share. Only tests and benchmarks
+//! Fixtures that several crates of Umbel share. Only tests and benchmarks
 //! import this crate. A fixture that one crate uses stays beside the tests of that crate.
 
 #![allow(missing_docs, clippy::new_without_default, reason = "fixtures are not a public interface")]
@@ -11,8 +11,6 @@ pub mod clock;
 pub mod cluster;
 #[cfg(feature = "either")]
 pub mod either;
-#[cfg(feature = "harness")]
-pub mod harness;
 #[cfg(feature = "http")]
 pub mod http;
 #[cfg(feature = "modules")]
