@@ -133,6 +133,8 @@ impl Instance {
     async fn unload(self, owned: &Ownership, within: Duration) -> Vec<String> {
         let until = Instant::now() + within;
         let format = owned.format();
+        // In a shutdown the durable actors stay callable for other modules, until the system stops them.
+        let is_ending = owned.node().system().is_ending();
         let others = join_all(self.declarations.iter().map(|it| it.withdraw(owned, until)));
         let (others, mut losses) = tokio::join!(others, self.accounts.stop(until));
         losses.extend(others.concat());
@@ -140,8 +142,6 @@ impl Instance {
         sometimes!(losses.is_empty() && format == 2, "an unload is clean in format 2");
         // In format 1, a move that was planned before the withdrawal can follow it.
         let has_ended = losses.is_empty() && format == 2;
-        // In a shutdown the durable actors stay callable for other modules, until the system stops them.
-        let is_ending = owned.node().system().is_ending();
         self.resources.has_ended.store(has_ended && !is_ending, Ordering::Relaxed);
         losses
     }
