@@ -97,7 +97,7 @@ pub(super) fn family<K: Key, M: RemoteMessage>(
             shards,
             connect,
         };
-        let sender = Sender { router, shards: addresses.clone() };
+        let sender = Arc::new(Sender { router, shards: addresses.clone() });
         Ok(Arc::new(Reference { sender, key: read(key)? }))
     });
     Arc::new(family)

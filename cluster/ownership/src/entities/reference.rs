@@ -18,7 +18,7 @@ use super::sender::Sender;
 
 /// The route to one entity.
 pub(super) struct Reference<K: Key, M: RemoteMessage> {
-    pub(super) sender: Sender<K, M>,
+    pub(super) sender: Arc<Sender<K, M>>,
     pub(super) key: K,
 }
 

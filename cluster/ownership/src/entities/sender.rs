@@ -78,12 +78,6 @@ impl<K: Key, M: RemoteMessage> Sender<K, M> {
     }
 }
 
-impl<K: Key, M: RemoteMessage> Clone for Sender<K, M> {
-    fn clone(&self) -> Self {
-        Self { router: self.router.clone(), shards: self.shards.clone() }
-    }
-}
-
 impl<K: Key, M: RemoteMessage> ShardAddress<K, M> {
     fn connect(
         path: ActorPath,

@@ -19,11 +19,11 @@ use crate::holding::shared::Shared;
 ///
 /// The messages of one sender to one entity arrive in order, each at most once. A planned move loses
 /// none of them.
-pub struct Entities<E: AsyncEntity>(pub(in crate::entities) Sender<E::Key, E::Message>);
+pub struct Entities<E: AsyncEntity>(pub(in crate::entities) Arc<Sender<E::Key, E::Message>>);
 
 impl<E: AsyncEntity> Entities<E> {
     pub(crate) fn new(shared: &Arc<Shared>, name: Name, shards: u16, since: u64) -> Self {
-        Self(Sender::new(shared, name, shards, since))
+        Self(Arc::new(Sender::new(shared, name, shards, since)))
     }
 
     /// Returns the state of the node, and the key of a shard in its table.
