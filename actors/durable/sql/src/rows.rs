@@ -33,7 +33,7 @@ impl Row {
         self.text(0).is_empty()
     }
 
-    fn text(&self, column: usize) -> &str {
+    pub(crate) fn text(&self, column: usize) -> &str {
         if column < self.0.len() { self.0.try_get_unchecked(column).unwrap_or("") } else { "" }
     }
 

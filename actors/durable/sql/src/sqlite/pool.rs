@@ -13,6 +13,11 @@ use crate::lease::{Lease, Leases};
 use crate::rows::Row;
 use crate::statement::{Argument, Route};
 
+/// The head of the row before a script's `COMMIT`. All other heads are JSON or empty.
+///
+/// The end of the results proves no commit, because they also end if the driver's thread panics.
+const MARKER: &str = "commit";
+
 /// A pool of SQLite. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Pool {
@@ -38,6 +43,14 @@ pub(super) struct Failure {
 struct Running<'a> {
     connection: &'a mut AnyConnection,
     has_committed: bool,
+}
+
+/// The part of a script that is running.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Statements,
+    Marker,
+    Commit,
 }
 
 impl Pool {
@@ -72,14 +85,13 @@ impl Pool {
         Ok(value)
     }
 
-    /// Runs statements as one transaction, and returns their rows. No literal in them may have a semicolon.
+    /// Runs statements as one transaction, and returns their rows.
     pub(super) async fn transact(
         &self,
         sql: &str,
         arguments: Vec<Argument>,
     ) -> Result<Vec<Row>, Failure> {
-        let script = ["BEGIN IMMEDIATE;", sql, ";COMMIT"].concat();
-        let mut statements_left = script.split(';').filter(|it| !it.trim().is_empty()).count();
+        let script = ["BEGIN IMMEDIATE;", sql, "\n;SELECT '", MARKER, "';COMMIT"].concat();
         let script = Route::Direct.statement(AssertSqlSafe(script), arguments);
         let mut rows = Vec::new();
         let (mut lease, _permits) = match self.database.with_write_permits(self.lease()).await {
@@ -88,15 +100,22 @@ impl Pool {
         };
         let mut running = Running { connection: lease.connection(), has_committed: false };
         let mut results = running.connection.fetch_many(script);
-        while statements_left > 0 {
+        let mut stage = Stage::Statements;
+        loop {
             match results.try_next().await.and_then(|it| it.ok_or(sqlx::Error::WorkerCrashed)) {
-                Ok(Either::Left(_)) => statements_left -= 1,
-                Ok(Either::Right(row)) => rows.push(Row(row)),
+                Ok(Either::Left(_)) => match stage {
+                    Stage::Statements => {}
+                    Stage::Marker => stage = Stage::Commit,
+                    Stage::Commit => break,
+                },
+                Ok(Either::Right(row)) => match Row(row) {
+                    row if row.text(0) == MARKER => stage = Stage::Marker,
+                    row => rows.push(row),
+                },
                 Err(why) => {
                     let why = match why {
                         why if error::is_busy(&why) => AcquireError::Locked.into(),
-                        // The script has not reached its `COMMIT`.
-                        sqlx::Error::Database(_) if statements_left > 1 => {
+                        sqlx::Error::Database(_) if stage != Stage::Commit => {
                             OperationError::Failed(why)
                         }
                         why => OperationError::of_commit(why),
