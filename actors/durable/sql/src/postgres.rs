@@ -273,9 +273,14 @@ impl Postgres {
     }
 }
 
-/// Adds `umbel_commit_2` if the role may do so. The first commit that misses it reports that.
+/// Adds `umbel_commit_2` if the role may do so.
 pub(crate) async fn upgrade(database: &Database) {
-    drop(database.migrate(MODULE, MIGRATIONS).await);
+    if let Err(why) = database.migrate(MODULE, MIGRATIONS).await {
+        tracing::warn!(
+            "cannot add umbel_commit_2, so durable actors may commit more slowly: {why}; open the store once as the \
+             owner of its tables, with write access"
+        );
+    }
 }
 
 fn lists(rows: Vec<Row>) -> Lists {

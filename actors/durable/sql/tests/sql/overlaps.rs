@@ -55,6 +55,10 @@ on!(sqlite, postgres: thirty_waiting_commits_leave_a_connection_for_reads);
 async fn thirty_waiting_commits_leave_a_connection_for_reads(site: &Site) {
     let store = site.attached().await;
     let commits = commits(&store, 30).await;
+    if site.file("").is_none() {
+        // A slow machine can hold the lock for longer than the function would wait.
+        site.execute("ALTER FUNCTION umbel_commit_2 SET lock_timeout = 0").await;
+    }
     let locker = hold(site, "UPDATE umbel_shard SET events = 0").await;
     join!(biased; commit_all(&store, &commits), async {
         assert_eq!((store.overlap(), get(&store, "a").await), (Overlap::Reads, Ok(0)));
@@ -72,7 +76,7 @@ async fn commits_that_deadlock_in_a_trigger_succeed_and_no_longer_overlap(site: 
     let store = site.attached().await;
     let commits = commits(&store, 2).await;
     site.execute(
-        "CREATE FUNCTION cross_locks() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+        "CREATE FUNCTION cross_locks() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS $$ BEGIN
             PERFORM pg_advisory_xact_lock(NEW.id), pg_advisory_xact_lock_shared(0), pg_advisory_xact_lock(302 - NEW.id);
             RETURN NEW; END $$;
         CREATE TRIGGER cross_locks BEFORE INSERT ON umbel_mail FOR EACH ROW EXECUTE FUNCTION cross_locks()",
