@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use umbel_database::sqlx::{self, AssertSqlSafe, Executor, Row as _};
 use umbel_database::{Database, Migration};
 use umbel_durable::StoreError;
-use umbel_durable::store::{Commit, Committed, Read};
+use umbel_durable::store::{Commit, Committed, Read, Snapshot};
 
 pub(crate) use self::connections::Access;
 use self::connections::Connections;
@@ -46,6 +46,9 @@ const COMMIT_PACKED: &str =
     "SELECT umbel_commit_2($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12 <> 0)::text";
 
 const READ: &str = "SELECT * FROM umbel_read_1($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+
+/// Confirms the read of a single caller, for a fraction of the work of a function. The table is small, so any plan will do.
+const STAMP: &str = "SELECT stamp::text FROM umbel_shard WHERE kind = $1 AND shard = $2";
 
 /// Writes the shards, then the existing rows, and then the new ones. Only the second part has a short wait for locks.
 const COMMIT_IN_PARTS: &str = "SELECT (CASE
@@ -257,6 +260,18 @@ impl Postgres {
 
     pub(crate) async fn read(&self, pools: &Pools, read: &Read) -> Result<Lists, StoreError> {
         self.call(pools, Access::Read, READ, arguments::of_read(read)).await.map(lists)
+    }
+
+    pub(crate) async fn read_stamp(
+        &self,
+        pools: &Pools,
+        kind: &str,
+        shard: u8,
+    ) -> Result<Snapshot, StoreError> {
+        let arguments = vec![kind.into(), i64::from(shard).into()];
+        let rows = self.call(pools, Access::Read, STAMP, arguments).await?;
+        let stamp = rows.first().map(Row::head).transpose()?;
+        Ok(Snapshot { stamps: vec![stamp], ..Snapshot::default() })
     }
 
     pub(crate) async fn read_queues(

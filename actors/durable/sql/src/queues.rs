@@ -65,7 +65,14 @@ const KEEP_ANSWERS: &str = "SELECT CAST(keep_answers AS TEXT) FROM umbel_kind WH
 impl SqlStore {
     async fn heads(&self, read: &Read, share: Share) -> Result<Heads, StoreError> {
         if read.mail.is_empty() {
-            return Ok(Heads { snapshot: self.read(read).await?, ..Heads::default() });
+            let snapshot = match (self.postgres(), &*read.stamps) {
+                (Some(postgres), &[shard]) if !names_keys(read) => {
+                    let stamp = postgres.read_stamp(self.pools(), read.kind, shard).await;
+                    stamp.map_err(|why| self.failure(why))?
+                }
+                _ => self.read(read).await?,
+            };
+            return Ok(Heads { snapshot, ..Heads::default() });
         }
         let search = self.searches().begin(read, share);
         let found = match self.postgres() {
@@ -185,4 +192,8 @@ impl Queues for SqlStore {
             self.list(Sql::Query(KEEP_ANSWERS, KEEP_ANSWERS), vec![kind.into()], rows::Row::head);
         Box::pin(async move { Ok(times.await?.pop()) })
     }
+}
+
+fn names_keys(read: &Read) -> bool {
+    read.states.len() + read.receipts.len() + read.skipped.len() > 0
 }
