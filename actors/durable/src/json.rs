@@ -2,7 +2,9 @@
 
 mod aliases;
 mod buffering;
+mod declared;
 mod difference;
+mod ignored;
 mod layout;
 mod merge;
 mod tree;
@@ -10,12 +12,11 @@ mod unread;
 mod wide;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_ignored::Path;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use umbel_actors::__private::lossless::{Issue, Issues, Null};
@@ -24,14 +25,12 @@ use umbel_actors::supervision::__private::contained::{self, Contained};
 
 pub(crate) use self::buffering::unmarked;
 use self::buffering::{Watched, is_marked, marked_if};
-use self::layout::Layout;
+use self::ignored::Ignored;
+use self::layout::{Fields, Layout};
 use self::unread::{Comparison, Copier};
 pub(crate) use self::wide::edit_as_value;
 use crate::hot::Hot;
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
-
-/// The decoder cannot distinguish a field that is only written from one of another version.
-const ADVICE: &str = "if it has serde's `skip_deserializing`, use `skip` instead";
 
 /// The fields of a stored state that this program does not know. They are written back as they are.
 #[derive(Default)]
@@ -43,19 +42,10 @@ pub(crate) struct Decoded<T> {
     pub(crate) unknown: Unknown,
     /// An estimate of its memory.
     bytes: usize,
-    /// True if the value seems to depend only on its text, also after a method with `&self`.
-    pub(crate) is_plain: bool,
-}
-
-/// The fields that a decoder has skipped.
-#[derive(Default)]
-struct Ignored {
-    /// The names of those in the outermost object.
-    top: BTreeSet<String>,
-    /// The path of the last other one.
-    deep: Option<String>,
-    /// If the value is buffered, serde may have dropped others.
-    layout: Layout,
+    /// True if the value seems to depend only on its text.
+    is_plain: bool,
+    /// True if it also seems to do so after a method with `&self`.
+    pub(crate) is_shareable: bool,
 }
 
 /// Encodes a state, a message, an answer or an event, without reading it back.
@@ -153,9 +143,9 @@ pub fn encode_message<T: Serialize + DeserializeOwned>(message: &T) -> Result<Ar
 pub(crate) fn check_answer<T: Serialize + DeserializeOwned>(json: &str) -> Result<(), String> {
     read_back("answer", json, |json| {
         // A caller ignores the fields that are only written.
-        let mut ignored = Ignored::default();
-        let value: T = decode(json, &mut ignored)?;
-        Ok(if ignored.deny().is_ok() { copy(&value, json) } else { json.to_owned() })
+        let layout = Layout::default();
+        let value: T = decode(json, &layout)?;
+        Ok(if layout.skipped.take().is_empty() { copy(&value, json) } else { json.to_owned() })
     })
     .map(drop)
 }
@@ -187,10 +177,10 @@ fn copy(value: &impl Serialize, json: &str) -> String {
 }
 
 fn copy_message<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, String> {
-    let mut ignored = Ignored::default();
-    let value: T = decode(json, &mut ignored)?;
-    ignored.deny()?;
-    Ok(marked_if(copy(&value, json), ignored.layout.is_buffered.get()))
+    let layout = Layout::default();
+    let value: T = decode(json, &layout)?;
+    Ignored::find(json, &layout).deny()?;
+    Ok(marked_if(copy(&value, json), layout.is_buffered.get()))
 }
 
 fn copy_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, String> {
@@ -199,13 +189,13 @@ fn copy_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, Str
 
 /// Decodes a state, and returns it with its copy.
 fn read_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<(Decoded<T>, String), String> {
-    let mut ignored = Ignored::default();
-    let state = decode_keeping::<T>(json, &mut ignored)?;
+    let layout = Layout::of_state();
+    let state = decode_keeping::<T>(json, &layout)?;
     let mut copy = copy(&state.value, json);
     if !state.unknown.0.is_empty() {
         copy = state.unknown.added_to(&copy).unwrap_or(copy);
     }
-    Ok((state, marked_if(copy, ignored.layout.is_buffered.get())))
+    Ok((state, marked_if(copy, layout.is_buffered.get())))
 }
 
 /// The checks of the states of one type.
@@ -285,9 +275,9 @@ impl StateType {
 
 /// Decodes a message. A field that this program does not know is an error.
 pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(json: &str) -> Result<T, String> {
-    let mut ignored = Ignored::default();
-    let value = decode(json, &mut ignored)?;
-    ignored.deny()?;
+    let layout = Layout::default();
+    let value = decode(json, &layout)?;
+    Ignored::find(json, &layout).deny()?;
     if !is_marked(json) {
         return Ok(value);
     }
@@ -302,28 +292,25 @@ pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(json: &str) -> Res
 pub(crate) fn decode_fields<T: Serialize + DeserializeOwned>(
     json: &str,
 ) -> Result<Decoded<T>, String> {
-    let decode = |json: &str| decode_keeping(json, &mut Ignored::default());
+    let decode = |json: &str| decode_keeping(json, &Layout::of_state());
     decode(json).or_else(|why| decode(&aliases::repaired(json, why, copy_state::<T>)?))
 }
 
-fn decode_keeping<T: DeserializeOwned>(
-    json: &str,
-    ignored: &mut Ignored,
-) -> Result<Decoded<T>, String> {
-    ignored.layout.names_types = true;
-    let value = decode(json, ignored)?;
-    let unknown = ignored.keep(json)?;
-    ignored.layout.add::<T>(0);
+fn decode_keeping<T: DeserializeOwned>(json: &str, layout: &Layout) -> Result<Decoded<T>, String> {
+    let value = decode(json, layout)?;
+    let unknown = Unknown(Ignored::find(json, layout).keep(json)?);
+    layout.add::<T>(Fields::default());
+    layout.end_part::<T>();
     // The text stands for the contents of the strings.
-    let bytes = json.len() + ignored.layout.bytes.get();
-    Ok(Decoded { value, unknown, bytes, is_plain: ignored.layout.is_plain() })
+    let bytes = json.len() + layout.bytes.get();
+    let is_plain = layout.is_plain();
+    let is_shareable = is_plain && !layout.is_opaque.get();
+    Ok(Decoded { value, unknown, bytes, is_plain, is_shareable })
 }
 
-fn decode<T: DeserializeOwned>(json: &str, ignored: &mut Ignored) -> Result<T, String> {
+fn decode<T: DeserializeOwned>(json: &str, layout: &Layout) -> Result<T, String> {
     let mut reader = serde_json::Deserializer::from_str(json);
-    let layout = std::mem::take(&mut ignored.layout);
-    let value = serde_ignored::deserialize(Watched(&mut reader, &layout), ignored.recorder());
-    ignored.layout = layout;
+    let value = T::deserialize(Watched(&mut reader, layout));
     match (value, reader.end()) {
         (Ok(value), Ok(())) => Ok(value),
         (Err(why), _) | (_, Err(why)) => Err(why.to_string()),
@@ -333,7 +320,7 @@ fn decode<T: DeserializeOwned>(json: &str, ignored: &mut Ignored) -> Result<T, S
 impl<T: Send + 'static> Decoded<T> {
     /// Wraps a state that has no text.
     pub(crate) fn unstored(value: T) -> Self {
-        Self { value, unknown: Unknown::default(), bytes: 0, is_plain: false }
+        Self { value, unknown: Unknown::default(), bytes: 0, is_plain: false, is_shareable: false }
     }
 
     /// Prepares the state for a later turn, or drops it if it is not plain.
@@ -345,36 +332,6 @@ impl<T: Send + 'static> Decoded<T> {
             value_bytes: self.bytes,
             value: Some(Contained::new(Box::new(self))),
             ..Hot::default()
-        }
-    }
-}
-
-impl Ignored {
-    /// Returns the decoder's callback. It has one type, so all actors share the decoders of their fields.
-    fn recorder(&mut self) -> impl FnMut(Path<'_>) {
-        |path| match path {
-            Path::Map { parent, key } if is_root(parent) => drop(self.top.insert(key)),
-            path => self.deep = Some(path.to_string()),
-        }
-    }
-
-    fn deny(&self) -> Result<(), String> {
-        self.deep
-            .as_ref()
-            .or(self.top.first())
-            .map_or(Ok(()), |path| Err(format!("unknown field `{path}`; {ADVICE}")))
-    }
-
-    /// Returns the values of the fields, if all of them can be written back.
-    fn keep(&mut self, json: &str) -> Result<Unknown, String> {
-        let mut unknown = Unknown::default();
-        if !self.top.is_empty() {
-            unknown.0 = serde_json::from_str(json).unwrap_or_default();
-            unknown.0.retain(|name, _| self.top.remove(name));
-        }
-        match self.deep.as_ref().or(self.top.first()) {
-            Some(path) => Err(format!("this program would lose its field `{path}`; {ADVICE}")),
-            None => Ok(unknown),
         }
     }
 }
@@ -396,14 +353,6 @@ impl Unknown {
             fields.entry(name.clone()).or_insert(value);
         }
         serde_json::to_string(&fields).map_err(|why| why.to_string())
-    }
-}
-
-fn is_root(path: &Path<'_>) -> bool {
-    match path {
-        Path::Root => true,
-        Path::NewtypeStruct { parent } => is_root(parent),
-        _ => false,
     }
 }
 

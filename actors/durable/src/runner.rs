@@ -102,7 +102,7 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start, method: usize) -> 
         Some(Err(why)) => return Ending::Failed(Unreadable(reason(&why))),
         None => Decoded::unstored(A::default()),
     };
-    let is_shared = only_reads && state.is_plain && outlasts_read(&setting, &start);
+    let is_shared = only_reads && state.is_shareable && outlasts_read(&setting, &start);
     let is_watched = only_reads && start.turn.is_multiple_of(WATCH_ONE_IN)
         || is_shared && start.hot.count_read(method) <= WATCH_FIRST;
     let seen = if is_watched { state.value.encode(&state.unknown).ok() } else { None };

@@ -11,7 +11,10 @@ use crate::store::State;
 /// The memory of an entry beside its key and its text.
 const ENTRY_BYTES: usize = 128;
 
-/// A cache with two generations. When the young one is full, the old one is dropped. It is never iterated.
+/// The share of the cache that the texts always leave to the decoded states.
+const DECODED_ONE_IN: usize = 8;
+
+/// A cache with two generations. When the young one or the whole is full, the old one is dropped. It is never iterated.
 pub(super) struct Cache {
     young: Generation,
     old: Generation,
@@ -57,6 +60,9 @@ impl Cache {
         }
         self.young_bytes += bytes;
         self.young.insert(key, (tenure, state));
+        if self.young_bytes + self.old_bytes > self.bytes_max - self.bytes_max / DECODED_ONE_IN {
+            (self.old, self.old_bytes) = (Generation::new(), 0);
+        }
         let free_bytes = self.bytes_max - self.young_bytes - self.old_bytes;
         self.hot.set_bytes_max(free_bytes.min(self.bytes_max / 2));
     }

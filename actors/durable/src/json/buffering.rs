@@ -3,12 +3,16 @@
 //! Commit 0ac809c drops an unknown field of such a value, so its programs could remove one without a higher
 //! `FORMAT`. Their rows still have that field, and must not fail a turn. Only later rows have the mark.
 
+use std::any::type_name;
 use std::fmt;
+use std::marker::PhantomData;
 
-use serde::Deserializer;
 use serde::de::{DeserializeSeed, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+use serde_json::value::RawValue;
 
-use super::layout::Layout;
+use super::layout::{Fields, Layout};
 
 /// The end of a marked text. Every reader of JSON skips it.
 const MARK: char = ' ';
@@ -48,9 +52,9 @@ macro_rules! containers {
 macro_rules! structs {
     ($($method:ident($($name:ident: $type:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Self::Error> {
-            self.1.field_bytes.set(0);
+            self.1.fields.set(Fields::default());
             let value = self.0.$method($($name,)* Watched(visitor, self.1));
-            self.1.end_struct::<V::Value>();
+            self.1.end_struct::<V>();
             value
         }
     )*};
@@ -65,8 +69,9 @@ macro_rules! values {
 }
 
 macro_rules! contents {
-    ($($method:ident($access:ident))*) => {$(
+    ($($method:ident($access:ident) $(is_object: $is_object:literal)?;)*) => {$(
         fn $method<A: $access<'de>>(self, content: A) -> Result<Self::Value, A::Error> {
+            $(self.1.is_object.get_or_init(|| $is_object);)?
             self.0.$method(Watched(content, self.1))
         }
     )*};
@@ -77,7 +82,16 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         self.1.is_buffered.set(true);
+        if type_name::<V::Value>() != type_name::<Value>() {
+            self.1.is_opaque.set(true);
+        }
         self.0.deserialize_any(Watched(visitor, self.1))
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        let text = <&RawValue>::deserialize(self.0)?.get();
+        self.1.skipped.borrow_mut().push(text.as_ptr().addr());
+        visitor.visit_unit()
     }
 
     /// Only a struct with `flatten` keeps the names of its fields. It counts also if it has nothing to buffer.
@@ -94,7 +108,6 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
         deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf
-        deserialize_ignored_any
     }
 
     containers! {
@@ -131,8 +144,11 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Watched<'_, V> {
     }
 
     contents! {
-        visit_some(Deserializer) visit_newtype_struct(Deserializer)
-        visit_seq(SeqAccess) visit_map(MapAccess) visit_enum(EnumAccess)
+        visit_newtype_struct(Deserializer);
+        visit_map(MapAccess) is_object: true;
+        visit_some(Deserializer) is_object: false;
+        visit_seq(SeqAccess) is_object: false;
+        visit_enum(EnumAccess) is_object: false;
     }
 }
 
@@ -140,7 +156,7 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Watched<'_, S> {
     type Value = S::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<S::Value, D::Error> {
-        let before = self.1.field_bytes.get();
+        let before = self.1.fields.get();
         let value = self.0.deserialize(Watched(from, self.1));
         self.1.add::<S::Value>(before);
         value
@@ -156,6 +172,12 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Watched<'_, A> {
     ) -> Result<Option<S::Value>, A::Error> {
         self.0.next_element_seed(Watched(seed, self.1))
     }
+
+    fn next_element<T: Deserialize<'de>>(&mut self) -> Result<Option<T>, A::Error> {
+        let item = self.next_element_seed(PhantomData);
+        self.1.end_part::<T>();
+        item
+    }
 }
 
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
@@ -165,15 +187,28 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        let before = self.1.field_bytes.get();
+        let before = self.1.fields.get();
         let key = self.0.next_key_seed(Watched(seed, self.1));
         // The name of a field is no part of its struct.
-        self.1.field_bytes.set(before);
+        self.1.fields.set(before);
         key
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
         self.0.next_value_seed(Watched(seed, self.1))
+    }
+
+    fn next_value<T: Deserialize<'de>>(&mut self) -> Result<T, A::Error> {
+        let value = self.next_value_seed(PhantomData);
+        self.1.end_part::<T>();
+        value
+    }
+
+    fn next_entry<K: Deserialize<'de>, T: Deserialize<'de>>(
+        &mut self,
+    ) -> Result<Option<(K, T)>, A::Error> {
+        let Some(key) = self.next_key()? else { return Ok(None) };
+        Ok(Some((key, self.next_value()?)))
     }
 }
 
@@ -201,5 +236,23 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Watched<'_, A> {
         self.0.newtype_variant_seed(Watched(seed, self.1))
     }
 
-    containers! { tuple_variant(len: usize) struct_variant(fields: &'static [&'static str]) }
+    fn newtype_variant<T: Deserialize<'de>>(self) -> Result<T, A::Error> {
+        let value = self.0.newtype_variant_seed(Watched(PhantomData, self.1));
+        self.1.end_part::<T>();
+        value
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, A::Error> {
+        self.1.is_opaque.set(true);
+        self.0.tuple_variant(len, Watched(visitor, self.1))
+    }
+
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, A::Error> {
+        self.1.is_opaque.set(true);
+        self.0.struct_variant(fields, Watched(visitor, self.1))
+    }
 }

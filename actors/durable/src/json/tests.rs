@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 use serde_json::json;
 
@@ -60,6 +62,59 @@ fn an_unknown_field_below_the_top_makes_a_state_or_a_message_unreadable() {
     assert!(rewritten::<Order>(json).unwrap_err().contains("lines.0.colour"));
     assert!(decode_message::<Order>(json).err().unwrap().contains("lines.0.colour"));
     assert!(rewritten::<Phase>(r#"{"Paid":{"cents":1,"by":"card"}}"#).unwrap_err().contains("by"));
+}
+
+#[test]
+fn unknown_fields_are_found_beside_spaces_escapes_and_repetitions() {
+    let json = r#" { "a\"" : [ {"b":":"} ] , "lines" : [ ] , "c" : "}" , "c" : -1 } "#;
+    assert_eq!(rewritten::<Order>(json).unwrap(), r#"{"a\"":[ {"b":":"} ],"c":-1,"lines":[]}"#);
+    let json = r#"{"a":{},"lines":[{"count":1},{"a":[],"count":1}],"b":1}"#;
+    assert!(rewritten::<Order>(json).unwrap_err().contains("`lines.1.a`"));
+    assert!(rewritten::<Option<Order>>(r#"{"lines":[],"a":1}"#).unwrap_err().contains("`a`"));
+}
+
+/// The decoder sees only a `u64` here, so the check of a write cannot do without its second encoding.
+#[test]
+fn a_conversion_that_rounds_a_state_is_refused() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "u64")]
+    struct Amount(f64);
+
+    impl From<u64> for Amount {
+        fn from(cents: u64) -> Self {
+            Self(cents as f64)
+        }
+    }
+    let checked = StateType::of::<Amount>().text(None, false, u64::MAX.to_string().into());
+    assert!(checked.err().unwrap().contains("rounded"));
+}
+
+#[test]
+fn a_state_whose_text_leaves_out_only_optional_fields_is_shareable() {
+    #[derive(Default, Serialize, Deserialize)]
+    #[serde(default)]
+    struct Item<T: Default, S: Default = ()> {
+        #[serde(skip)]
+        _skipped: S,
+        #[serde(alias = "remark")]
+        note: Option<String>,
+        part: T,
+    }
+    fn is_shareable<T: Serialize + DeserializeOwned>(json: &str) -> bool {
+        decode_fields::<T>(json).unwrap().is_shareable
+    }
+    type Plain = Item<bool>;
+    assert!(is_shareable::<Item<Vec<Plain>>>(r#"{"part":[{},{"note":"a"},{"part":true}]}"#));
+    assert!(is_shareable::<Item<BTreeMap<u8, Plain>>>(r#"{"part":{"1":{}}}"#));
+    assert!(is_shareable::<Item<Option<Box<Plain>>>>(r#"{"part":{}}"#));
+    assert!(is_shareable::<Result<Plain, ()>>(r#"{"Ok":{}}"#));
+    assert!(is_shareable::<Item<Value>>(r#"{"part":{"a":[1]}}"#));
+    for json in ["{}", r#"{"note":"a"}"#] {
+        assert!(is_shareable::<Item<String>>(json));
+        assert!(!is_shareable::<Item<String, u64>>(json));
+        assert!(!is_shareable::<Item<String, Option<u64>>>(json));
+        assert!(!is_shareable::<Item<Holder<std::cell::Cell<u64>>>>(json));
+    }
 }
 
 #[test]

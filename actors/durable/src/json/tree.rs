@@ -111,9 +111,14 @@ impl<'a> Node<'a> {
 
     /// Returns the path to a node below this one, such as `lines.0.count`.
     pub(super) fn path_to(&self, target: &Node<'_>) -> String {
+        self.path_at(target.at)
+    }
+
+    /// Returns the path to the node at a position.
+    pub(super) fn path_at(&self, at: usize) -> String {
         let mut steps = Vec::new();
         let mut node = self;
-        while let Some(index) = node.parts.iter().rposition(|it| it.at <= target.at) {
+        while let Some(index) = node.parts.iter().rposition(|it| it.at <= at) {
             node = &node.parts[index];
             steps.push(match node.name {
                 "" => index.to_string(),

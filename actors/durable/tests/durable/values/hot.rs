@@ -49,6 +49,8 @@ impl Drop for Bulk {
 struct Counter {
     count: u64,
     slots: Vec<Option<[u64; 32]>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
     bomb: Option<Bomb>,
     bulk: Bulk,
 }
@@ -156,12 +158,12 @@ async fn decoded_states_are_bounded_by_their_memory_and_the_oldest_leave_first()
 }
 
 #[tokio::test(start_paused = true)]
-async fn decoded_states_get_only_the_room_that_texts_leave() {
+async fn decoded_states_get_the_room_that_texts_leave_which_is_at_least_an_eighth() {
     let options = Options::new().cache_bytes_max(26_000);
     let (_system, counters) = run::<Counter>(&Bench::new(), options).await;
     let before = ALIVE.get();
-    // The cache has room for 20 texts.
-    for (keys, alive) in [(0..10, 4), (10..20, 0)] {
+    // The cache has room for 20 texts, and keeps up to 17.
+    for (keys, alive) in [(0..10, 4), (10..17, 2), (17..20, 3)] {
         for key in keys {
             counters.get(key.to_string()).add(1).await.unwrap();
         }
@@ -262,6 +264,47 @@ changed_by_a_read!(
     Line,
     2,
     |it, step| { it.hits.replace(step) }
+);
+
+#[derive(Serialize, Deserialize)]
+enum Phase {
+    Open {
+        #[serde(skip)]
+        hits: Cell<u64>,
+    },
+}
+
+impl Default for Phase {
+    fn default() -> Self {
+        Self::Open { hits: Cell::new(0) }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Entry {
+    Line(Line),
+}
+
+impl Default for Entry {
+    fn default() -> Self {
+        Self::Line(Line::default())
+    }
+}
+
+changed_by_a_read!(
+    a_change_in_a_variant_ends_with_its_read,
+    Phased,
+    Phase,
+    1,
+    |Phase::Open { hits }, step| hits.replace(step)
+);
+changed_by_a_read!(
+    a_change_in_a_tagged_enum_ends_with_its_read,
+    Tagged,
+    Entry,
+    1,
+    |Entry::Line(it), step| it.hits.replace(step)
 );
 
 #[tokio::test(start_paused = true)]
