@@ -21,6 +21,8 @@ mod requests;
 mod shard;
 mod shard_set;
 mod suspects;
+#[cfg(test)]
+mod tests;
 mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -164,6 +166,10 @@ pub(crate) struct Engine {
     /// The time at which the next waiting request may have expired.
     expiry: Option<Instant>,
     poll_at: Instant,
+    /// The time from which the polls count, if they keep step with those of other kinds.
+    polls_from: Option<Instant>,
+    /// True if the last tick has begun a poll while the kind made no call and expected no mail.
+    polls_idly: bool,
     outputs: Vec<Output>,
 }
 
@@ -212,6 +218,8 @@ impl Engine {
             letters: Load::default(),
             expiry: None,
             poll_at: now.instant + POLL_INTERVAL,
+            polls_from: None,
+            polls_idly: false,
             outputs: Vec::new(),
         }
     }
@@ -223,9 +231,11 @@ impl Engine {
             self.expire();
         }
         self.retry_suspects();
+        self.polls_idly = false;
         if self.poll_at <= now.instant {
+            self.polls_idly = self.wants_mail.is_empty() && self.flights.all.is_empty();
             self.wants_pauses = self.has_queues;
-            self.poll_at = now.instant + POLL_INTERVAL;
+            self.poll_at = now.instant + self.poll_pause();
             if !self.omits(Safeguard::Polls) {
                 self.wants_mail = ShardSet::ALL;
             }
@@ -233,6 +243,7 @@ impl Engine {
         for number in self.timed.iter() {
             let shard = &mut self.shards[usize::from(number)];
             if shard.next_due.take_if(|due| *due <= now.wall).is_some() {
+                self.polls_idly = false;
                 self.wants_mail.insert(number);
             }
             if shard.next_due.is_none() && shard.leaves_at.or(shard.claims_at).is_none() {
@@ -242,6 +253,28 @@ impl Engine {
                 self.revoke(number);
             }
         }
+    }
+
+    /// Returns the time until the next poll. Idle kinds keep step, and busy ones drift apart, because each reads by itself.
+    fn poll_pause(&mut self) -> Duration {
+        let Some(from) = self.polls_from else { return POLL_INTERVAL };
+        let early_ns = match self.polls_idly {
+            true => (self.now.instant - from).as_nanos() % POLL_INTERVAL.as_nanos(),
+            false => u128::from(self.draw()) % (POLL_INTERVAL.as_nanos() / 4),
+        };
+        POLL_INTERVAL.saturating_sub(Duration::from_nanos(early_ns as u64))
+    }
+
+    /// Sets the time from which the polls count.
+    pub(crate) fn set_polls_from(&mut self, from: Option<Instant>) {
+        self.polls_from = from;
+    }
+
+    /// Returns whether a new call is the poll of a kind that has no other work.
+    pub(crate) fn is_idle_poll(&self, call: &Call) -> bool {
+        self.polls_idly
+            && self.requests.count + self.letters.count == 0
+            && matches!(call, Call::Read(read, _) if !read.mail.is_empty())
     }
 
     /// Returns the time of the next [`tick`](Self::tick) that has something to do.

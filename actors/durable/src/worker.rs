@@ -77,7 +77,8 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     let shares_shards = shared.cluster.is_some();
     let profile = Profile { kind, is_pure, shares_shards, options, probe: shared.probe.clone() };
     let releases = Releases::new(&profile);
-    let engine = Engine::new(profile, shared.isolation.clone(), now(shared), shared.random());
+    let mut engine = Engine::new(profile, shared.isolation.clone(), now(shared), shared.random());
+    engine.set_polls_from(shared.store.queues().and_then(|it| it.join_polls()));
     let reporter = Reporter::new(shared.health.clone(), kind);
     let mut worker = Worker {
         announcer: Announcer::new(shared.feeds.clone(), kind),
@@ -168,7 +169,8 @@ impl Worker {
             self.check = self.parts.shared.cluster.as_ref().map(|it| it.granted(self.parts.kind));
         }
         while let Some((id, call)) = self.engine.next_call() {
-            self.calls.start(self.parts.shared.clone(), self.parts.kind, id, call);
+            let is_poll = self.engine.is_idle_poll(&call);
+            self.calls.start(self.parts.shared.clone(), self.parts.kind, id, call, is_poll);
         }
         self.carry_out();
         self.releases.finish(&self.engine);

@@ -9,7 +9,7 @@ use umbel_durable::StoreError;
 use umbel_durable::store::{EventRow, KeyEvents, KeyRead, shard_of};
 
 use crate::error;
-use crate::postgres::Postgres;
+use crate::postgres::{Postgres, SETTINGS};
 use crate::rows::{self, Row};
 use crate::statement::{Argument, Route};
 use crate::store::SqlStore;
@@ -19,10 +19,6 @@ const BOUNDS: &str = "coalesce((SELECT events FROM umbel_shard WHERE kind = $1 A
 
 const INDEX_ON_POSTGRES: &str = "(SELECT count(*) FROM pg_catalog.pg_index
     WHERE indexrelid = to_regclass('umbel_event_key') AND indrelid = 'umbel_event'::regclass AND indisvalid)";
-
-/// The settings of the functions in `postgres/1.sql`. They end with the request, also behind a pooler.
-const SETTINGS: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;
-    SET LOCAL enable_sort = off; SET LOCAL jit = off; SET LOCAL lock_timeout = 10000;";
 
 type Head = (u64, Option<u64>, u8);
 

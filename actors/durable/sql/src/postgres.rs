@@ -1,6 +1,7 @@
 //! The calls of PostgreSQL. Each is one statement outside a transaction, and so one round trip.
 
 mod connections;
+mod polls;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -16,6 +17,8 @@ use umbel_durable::store::{Commit, Committed, Read, Snapshot};
 
 pub(crate) use self::connections::Access;
 use self::connections::Connections;
+pub(crate) use self::polls::POLL;
+use self::polls::Polls;
 use crate::arguments::Values;
 use crate::error::OpenStoreError;
 use crate::pools::Pools;
@@ -40,6 +43,11 @@ const PROBE: &str = "SELECT current_setting('server_encoding'), source,
         current_setting('default_transaction_isolation') = 'serializable'
     FROM pg_catalog.pg_settings WHERE name = 'extra_float_digits'";
 
+/// The settings of the functions in `postgres/1.sql`. They end with the request, also behind a pooler.
+pub(crate) const SETTINGS: &str =
+    "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;
+    SET LOCAL enable_sort = off; SET LOCAL jit = off; SET LOCAL lock_timeout = 10000;";
+
 const COMMIT: &str = "SELECT umbel_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)::text";
 
 const COMMIT_PACKED: &str =
@@ -47,8 +55,10 @@ const COMMIT_PACKED: &str =
 
 const READ: &str = "SELECT * FROM umbel_read_1($1, $2, $3, $4, $5, $6, $7, $8, $9)";
 
-/// Confirms the read of a single caller, for a fraction of the work of a function. The table is small, so any plan will do.
-const STAMP: &str = "SELECT stamp::text FROM umbel_shard WHERE kind = $1 AND shard = $2";
+/// Confirms the read of a single caller, for a fraction of the work of a function. The range makes the planner choose
+/// the index also for a small table. Only `operation_within` ends its wait for a lock of the whole table.
+const STAMP: &str = "SELECT CASE WHEN shard = $2 THEN stamp::text ELSE 'null' END
+    FROM umbel_shard WHERE kind = $1 AND shard >= $2 ORDER BY shard LIMIT 1";
 
 /// Writes the shards, then the existing rows, and then the new ones. Only the second part has a short wait for locks.
 const COMMIT_IN_PARTS: &str = "SELECT (CASE
@@ -80,6 +90,7 @@ const ESCAPE_FOR: Duration = Duration::from_secs(300);
 /// A PostgreSQL database.
 pub(crate) struct Postgres {
     pub(crate) route: Route,
+    pub(crate) polls: Polls,
     connections: Connections,
     /// The time until which commits do without `umbel_commit_2`.
     escapes_until: Mutex<Option<Instant>>,
@@ -114,6 +125,7 @@ impl Postgres {
     pub(crate) fn by(route: Route, database: &Database) -> Self {
         Self {
             route,
+            polls: Polls::new(),
             connections: Connections::new(database),
             escapes_until: Mutex::default(),
             serial_commits: 0.into(),
@@ -270,7 +282,7 @@ impl Postgres {
     ) -> Result<Snapshot, StoreError> {
         let arguments = vec![kind.into(), i64::from(shard).into()];
         let rows = self.call(pools, Access::Read, STAMP, arguments).await?;
-        let stamp = rows.first().map(Row::head).transpose()?;
+        let stamp = rows.first().map_or(Ok(None), Row::head)?;
         Ok(Snapshot { stamps: vec![stamp], ..Snapshot::default() })
     }
 

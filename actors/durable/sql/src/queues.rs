@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Part, Queues, Share};
 use umbel_durable::store::{LIST_BYTES, Read, Stored, Waiting, shard_of};
 use umbel_durable::{Store, StoreError, Which};
 
 use crate::calls::{Sql, ids};
+use crate::postgres::{POLL, SETTINGS};
 use crate::search::Found;
 use crate::statement::Argument;
 use crate::store::SqlStore;
@@ -103,6 +105,19 @@ impl SqlStore {
 impl Queues for SqlStore {
     fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
         Box::pin(self.heads(read, share))
+    }
+
+    fn join_polls(&self) -> Option<Instant> {
+        self.postgres().map(|it| it.polls.join())
+    }
+
+    fn poll<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
+        let alone = self.read_queues(read, share);
+        let Some(postgres) = self.postgres().filter(|_| !names_keys(read)) else { return alone };
+        Box::pin(postgres.polls.poll(read, alone, move |kinds| async move {
+            let rows = postgres.script(self.pools(), [SETTINGS, POLL].concat(), vec![kinds]).await;
+            rows.map_err(|why| self.failure(why))
+        }))
     }
 
     fn pause<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {

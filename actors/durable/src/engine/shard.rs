@@ -128,6 +128,7 @@ impl Engine {
 
     /// Notes that a shard may have new mail.
     pub(crate) fn hint(&mut self, number: u8) {
+        self.polls_idly = false;
         self.wants_mail.insert(number);
     }
 

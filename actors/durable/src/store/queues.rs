@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use tokio::time::Instant;
+
 use super::{Place, Read, Snapshot, Stored, Waiting, Which};
 pub use crate::rows::POSTPONED;
 
@@ -22,6 +24,16 @@ pub trait Queues: Send + Sync {
     ///
     /// It leaves out the keys that are skipped, paused or held. Its work does not depend on the backlog of any key.
     fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads>;
+
+    /// Returns a time from which a further kind should count its polls, if the store combines simultaneous ones.
+    fn join_polls(&self) -> Option<Instant> {
+        None
+    }
+
+    /// Reads as [`read_queues`](Self::read_queues) does, for a kind that expects no mail. It may take longer.
+    fn poll<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
+        self.read_queues(read, share)
+    }
 
     /// Pauses a key, or [`ALL_KEYS`].
     fn pause<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()>;

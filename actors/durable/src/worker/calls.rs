@@ -23,10 +23,17 @@ const LARGE_BYTES: usize = 64 << 10;
 pub(super) struct Calls(Vec<(u64, Stored<'static, Reply>)>);
 
 impl Calls {
-    pub(super) fn start(&mut self, shared: Arc<Shared>, kind: &'static str, id: u64, call: Call) {
+    pub(super) fn start(
+        &mut self,
+        shared: Arc<Shared>,
+        kind: &'static str,
+        id: u64,
+        call: Call,
+        is_poll: bool,
+    ) {
         let is_large = matches!(&call, Call::Commit(commit) if bytes(commit) >= LARGE_BYTES);
         let call: Stored<'static, Reply> =
-            Box::pin(async move { in_time(perform(&shared, kind, call)).await });
+            Box::pin(async move { in_time(perform(&shared, kind, call, is_poll)).await });
         self.0.push((id, if is_large { Box::pin(on_task(call)) } else { call }));
     }
 
@@ -68,7 +75,12 @@ fn bytes(commit: &Commit) -> usize {
     states.chain(mail).chain(answers).chain(events).map(|it| it.len()).sum()
 }
 
-async fn perform(shared: &Shared, kind: &'static str, call: Call) -> Result<Reply, StoreError> {
+async fn perform(
+    shared: &Shared,
+    kind: &'static str,
+    call: Call,
+    is_poll: bool,
+) -> Result<Reply, StoreError> {
     let store = &shared.store;
     let missing = || StoreError::Unavailable("its migration has not finished".into());
     let queues = || store.queues().ok_or_else(missing);
@@ -77,6 +89,7 @@ async fn perform(shared: &Shared, kind: &'static str, call: Call) -> Result<Repl
             store.claim(kind, &shards, stamp).await.map(Reply::Claimed)
         }
         Call::Read(read, share) => match store.queues() {
+            Some(queues) if is_poll => queues.poll(&read, share).await.map(Reply::Heads),
             Some(queues) => queues.read_queues(&read, share).await.map(Reply::Heads),
             None if share.in_order => Err(missing()),
             None => store.read(&read).await.map(Reply::Read),

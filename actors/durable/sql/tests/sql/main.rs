@@ -32,6 +32,7 @@ mod opening;
 mod outages;
 mod overlaps;
 mod own_sql;
+mod polls;
 mod processes;
 mod queues;
 mod races;
