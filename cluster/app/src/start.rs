@@ -170,12 +170,18 @@ async fn assemble(
         is_shutdown_called: false.into(),
         outcome: Default::default(),
     }));
-    // A state may hold the application, which would then never be freed.
-    let inner = app.0.clone();
-    closing.finally(move || {
-        let _states = std::mem::take(&mut *inner.states.lock());
-    });
+    let states = StatesGuard(app.0.clone());
+    closing.finally(move || drop(states));
     Ok(app)
+}
+
+/// A guard that drops the states, also if no end runs. A state may hold the application, which would then never be freed.
+struct StatesGuard(Arc<Inner>);
+
+impl Drop for StatesGuard {
+    fn drop(&mut self) {
+        let _states = std::mem::take(&mut *self.0.states.lock());
+    }
 }
 
 async fn start_modules(

@@ -4,6 +4,8 @@
 
 #[cfg(feature = "app")]
 mod app_agents;
+#[cfg(feature = "app")]
+mod app_drops;
 #[cfg(feature = "command")]
 mod approvals;
 #[cfg(feature = "app")]

@@ -254,8 +254,14 @@ impl Shared {
         }
     }
 
+    /// Spawns the task that owns the modules. They are freed even if tokio drops it.
+    pub(super) fn spawn_clean_up(self: &Arc<Self>) {
+        let guard = ModulesGuard(self.clone());
+        tokio::spawn(async move { guard.0.clean_up_when_stopped().await });
+    }
+
     /// Waits until the runtime's supervisor has ended, and then clears the table of loaded modules.
-    pub(super) async fn clean_up_when_stopped(self: Arc<Self>) {
+    async fn clean_up_when_stopped(&self) {
         self.supervisor.ended().await;
         // A shutdown that has begun records the end itself, unless it is cut off.
         if self.stopping.borrow().is_none() {
@@ -279,5 +285,18 @@ impl Shared {
     /// Records how the runtime stopped, unless that is recorded already.
     fn record_end(&self, how: Ended) {
         self.ended.send_modify(|ended| _ = ended.get_or_insert(how));
+    }
+}
+
+/// A guard that frees the modules without their hooks. A module or its factory may hold the runtime.
+struct ModulesGuard(Arc<Shared>);
+
+impl Drop for ModulesGuard {
+    fn drop(&mut self) {
+        self.0.table.clear();
+        // A runtime that has ended still lists its modules, as unloaded.
+        if self.0.ended.borrow().is_none() {
+            let _factories = std::mem::take(&mut *self.0.known.lock());
+        }
     }
 }

@@ -92,7 +92,7 @@ impl Runtime {
         });
         shared.resources.system.publish_view("modules", Arc::<Shared>::downgrade(&shared));
         shared.resources.system.add_staged(Arc::<Shared>::downgrade(&shared));
-        tokio::spawn(shared.clone().clean_up_when_stopped());
+        shared.spawn_clean_up();
         handle.get_or_init(|| Self { shared: shared.clone() });
         let mut starting = StartGuard::new(Self { shared: shared.clone() });
         // Start the server before the modules, so that `/readyz` already answers "not ready". Start it before
