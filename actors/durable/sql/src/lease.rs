@@ -3,12 +3,14 @@
 //! A pool checks a connection twice for each use. These two round trips would triple those of a call. A busy
 //! store makes them ten times a second instead.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use umbel_database::sqlx::pool::PoolConnection;
 use umbel_database::sqlx::{Any, AnyConnection};
@@ -24,8 +26,10 @@ pub(crate) const RETURN_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct Leases {
     idle: Arc<Mutex<Vec<Lease>>>,
-    /// A channel with a receiver for each connection that is on its way back to its pool.
+    /// A channel with a receiver for each connection that is on its way to its pool.
     returning: watch::Sender<()>,
+    /// The calls that wait for a lease, in order.
+    waiters: Mutex<VecDeque<oneshot::Sender<Lease>>>,
 }
 
 /// A connection of the pool. Dropping the lease returns it.
@@ -69,7 +73,44 @@ impl Leases {
         }
     }
 
-    /// Waits until the connections of all dropped leases are back in their pools.
+    /// Returns a lease as soon as one is free.
+    pub(crate) async fn next(&self) -> Lease {
+        let (sender, passed) = oneshot::channel();
+        {
+            let mut waiters = self.waiters.lock();
+            if let Some(lease) = self.take() {
+                return lease;
+            }
+            waiters.retain(|it| !it.is_closed());
+            waiters.push_back(sender);
+        }
+        passed.await.expect("a waiter stays in the list until it gets a lease")
+    }
+
+    /// Passes a lease in its term to the first waiting call. Else runs `otherwise`, during which no call begins to wait.
+    pub(crate) fn pass(&self, mut lease: Lease, otherwise: impl FnOnce(Lease)) {
+        let is_in_term = Instant::now() < lease.until;
+        let mut waiters = self.waiters.lock();
+        while is_in_term && let Some(waiter) = waiters.pop_front() {
+            let Err(unsent) = waiter.send(lease) else { return };
+            lease = unsent;
+        }
+        otherwise(lease);
+    }
+
+    /// Finishes a request that its call no longer needs. Dropping it would close the connection that it is opening.
+    pub(crate) fn finish(&self, request: BoxFuture<'static, Result<Lease, AcquireError>>) {
+        let (returning, pending) = (self.returning.clone(), self.returning.subscribe());
+        tokio::spawn(async move {
+            if let Ok(Ok(mut lease)) = timeout(RETURN_WITHIN, request).await {
+                lease.returning = Some(returning);
+                drop(lease);
+            }
+            drop(pending);
+        });
+    }
+
+    /// Waits until the connections of all dropped leases and requests are in their pools.
     pub(crate) async fn returned(&self) {
         self.returning.closed().await;
     }

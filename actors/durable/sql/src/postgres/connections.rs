@@ -4,8 +4,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{AcquireError, Database};
 use umbel_durable::StoreError;
@@ -27,6 +29,9 @@ const FULL_WITHIN: Duration = Duration::from_millis(10);
 
 /// Maximum number of such waits for a connection that is on its way back to the pool.
 const RETURN_WAITS: usize = 25;
+
+/// The time after which a request for a connection counts as slow.
+const SLOW_AFTER: Duration = Duration::from_millis(100);
 
 /// The leases of a store, and the permits to use them.
 pub(super) struct Connections {
@@ -113,32 +118,67 @@ impl Connections {
         // The server reports the commit after the rows, and `fetch_all` waits for that.
         let rows = timeout(within, lease.connection().fetch_all(statement)).await;
         let rows = rows.map_err(|_| StoreError::Unknown(format!("no answer within {within:?}")))?;
-        // Another caller may wait for a full pool.
-        if rows.is_ok() && has_spare(&lease.lender) {
-            self.leases.keep(lease);
+        if rows.is_ok() {
+            self.leases.pass(lease, |lease| {
+                // Another caller may wait for a full pool.
+                if has_spare(&lease.lender) {
+                    self.leases.keep(lease);
+                }
+            });
         }
         Ok(rows.map(|rows| rows.into_iter().map(Row).collect()))
     }
 
     async fn lease(&self, pools: &Pools) -> Result<Lease, AcquireError> {
+        let would_open = || pools.shared.pool().num_idle() == 0 && has_spare(&pools.shared);
         // The pool would open a connection in place of each one that it is still checking.
-        for _ in 0..RETURN_WAITS {
-            let would_open = pools.shared.pool().num_idle() == 0 && has_spare(&pools.shared);
-            if !would_open || timeout(FULL_WITHIN, self.leases.returned()).await.is_ok() {
-                break;
+        let returned = async {
+            for _ in 0..RETURN_WAITS {
+                if !would_open() || timeout(FULL_WITHIN, self.leases.returned()).await.is_ok() {
+                    break;
+                }
             }
-            if let Some(lease) = self.leases.take() {
-                return Ok(lease);
-            }
-        }
-        let lease = match pools.own() {
-            Some(own) if !has_spare(&pools.shared) && own.pool().num_idle() > 0 => {
-                lease_of_either(own, &pools.shared).await?
-            }
-            Some(own) => lease_of_either(&pools.shared, own).await?,
-            None => Lease::of(pools.shared.clone()).await?,
         };
-        Ok(self.leases.register(lease))
+        tokio::select! {
+            biased;
+            lease = self.leases.next() => return Ok(lease),
+            () = returned => {}
+        }
+        self.request(pools).await
+    }
+
+    /// Asks the pools. A request that opens a connection sees no other one, and the server may refuse it until its
+    /// deadline. So a slow request competes with the connections that become free.
+    async fn request(&self, pools: &Pools) -> Result<Lease, AcquireError> {
+        let mut requests = FuturesUnordered::new();
+        requests.push(lease_of_pools(pools.shared.clone(), pools.own().cloned()).boxed());
+        let mut passed = pin!(sleep(SLOW_AFTER).then(|()| self.leases.next()));
+        let lease = loop {
+            tokio::select! {
+                biased;
+                Some(lease) = requests.next() => break self.leases.register(lease?),
+                lease = &mut passed => break lease,
+                () = sleep(SLOW_AFTER) => {}
+            }
+            let mut both = [&pools.shared].into_iter().chain(pools.own());
+            if let Some(idle) = both.find(|it| it.pool().num_idle() > 0) {
+                requests.push(Lease::of(idle.clone()).boxed());
+            }
+        };
+        for request in requests {
+            self.leases.finish(request);
+        }
+        Ok(lease)
+    }
+}
+
+async fn lease_of_pools(shared: Database, own: Option<Database>) -> Result<Lease, AcquireError> {
+    match own {
+        Some(own) if !has_spare(&shared) && own.pool().num_idle() > 0 => {
+            lease_of_either(&own, &shared).await
+        }
+        Some(own) => lease_of_either(&shared, &own).await,
+        None => Lease::of(shared).await,
     }
 }
 

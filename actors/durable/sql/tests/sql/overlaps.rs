@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use tokio::join;
-use umbel::durable::Store;
+use umbel::database::sqlx::Executor;
 use umbel::durable::store::{Commit, Committed, Deployment, Overlap, Read, shard_of};
+use umbel::durable::{SqlStore, Store};
+use umbel_testkit::postgres::Server;
 
 use crate::calls::{KIND, after, claim, get, mail, set};
 use crate::locks::hold;
-use crate::site::Site;
+use crate::site::{Site, database};
 
 /// Claims a number of shards, and returns a commit for each.
 async fn commits(store: &dyn Store, count: usize) -> Vec<Commit> {
@@ -94,4 +96,17 @@ async fn commits_that_deadlock_in_a_trigger_succeed_and_no_longer_overlap(site: 
 on!(unfit_postgres: serializable_commits_do_not_overlap);
 async fn serializable_commits_do_not_overlap(site: &Site) {
     assert_eq!(site.attached().await.overlap(), Overlap::Reads);
+}
+
+#[tokio::test]
+async fn when_the_server_refuses_further_connections_calls_share_the_open_ones() {
+    let Some(server) = Server::start() else { return };
+    let url = server.url("postgres");
+    let owner = database(url.as_str()).await;
+    owner.pool().execute("CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app").await.unwrap();
+    let store = SqlStore::new(database(&format!("{url}&user=app")).await).await.unwrap();
+    store.attach(Deployment::Alone).unwrap();
+    let commits = commits(&store, 30).await;
+    owner.pool().execute("ALTER ROLE app CONNECTION LIMIT 1").await.unwrap();
+    commit_all(&store, &commits).await;
 }
