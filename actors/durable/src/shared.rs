@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use umbel_actors::__private::inspect::durable::Reading;
 use umbel_actors::__private::rendezvous::mixed;
 use umbel_actors::System;
 
@@ -65,6 +66,23 @@ impl Shared {
     /// Returns the kinds that this node runs or calls.
     pub(crate) fn kinds(&self) -> Vec<&'static str> {
         self.inboxes.lock().keys().copied().collect()
+    }
+
+    /// Returns the reading of each store of the system.
+    pub(crate) fn readings(&self) -> Vec<Reading> {
+        let views = self.system.views().into_iter();
+        views.filter_map(|(_, view)| Some(view.durable()?.read())).collect()
+    }
+
+    /// Returns whether any store of the system runs a kind.
+    pub(crate) fn runs_in_system(&self, kind: &str) -> bool {
+        self.readings().iter().flat_map(|it| &it.kinds).any(|it| it.runs && it.name == kind)
+    }
+
+    /// Returns whether only another `Durables` of the system runs a kind.
+    pub(crate) fn runs_on_other_store(&self, kind: &str) -> bool {
+        let runs_here = self.keep_answers.lock().contains_key(kind);
+        !runs_here && self.runs_in_system(kind)
     }
 
     pub(crate) fn queues(&self) -> Result<&dyn Queues, StoreError> {

@@ -46,6 +46,12 @@ impl Client {
             {
                 return None;
             }
+        } else if self.shared.runs_on_other_store(self.kind) {
+            // A kind that is just starting on this store can look the same, so the caller tries again.
+            return Some(Outcome::Later(format!(
+                "`{}` runs under another `Durables`: use the `Actors` of that one",
+                self.kind
+            )));
         }
         Some(self.insert_by(request, until).await)
     }

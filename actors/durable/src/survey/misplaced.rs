@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
-use umbel_actors::__private::inspect::durable::Reading;
-use umbel_actors::System;
 
 use crate::limits::COMPARE_WITHIN;
 use crate::shared::Shared;
@@ -34,7 +32,7 @@ impl Misplaced {
             }
             if self.is_misplaced(shared, &kind, until).await == Some(true) {
                 // The gauges of that name belong to the store that runs the kind.
-                if runs_in(&shared.system, &kind) {
+                if shared.runs_in_system(&kind) {
                     backlogs.retain(|it| it.kind != kind);
                 }
                 backlogs.push(Backlog {
@@ -63,19 +61,10 @@ impl Misplaced {
     }
 }
 
-/// Returns the reading of each store of a system.
-pub(super) fn readings(system: &System) -> Vec<Reading> {
-    system.views().into_iter().filter_map(|(_, view)| Some(view.durable()?.read())).collect()
-}
-
-fn runs_in(system: &System, kind: &str) -> bool {
-    readings(system).iter().flat_map(|it| &it.kinds).any(|it| it.runs && it.name == kind)
-}
-
 async fn runs_elsewhere(shared: &Shared, kind: &str) -> Option<bool> {
     match &shared.cluster {
         Some(cluster) => cluster.runs_elsewhere(kind, shared.store.clone()).await,
-        None if runs_in(&shared.system, kind) => {
+        None if shared.runs_in_system(kind) => {
             Some(shared.store.queues()?.keep_answers(kind).await.ok()?.is_none())
         }
         None => None,

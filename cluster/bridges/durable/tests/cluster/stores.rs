@@ -95,3 +95,12 @@ async fn without_a_cluster_mail_for_the_other_store_of_the_process_is_reported()
     start().await.run::<Order>().await.unwrap().get("1").place().await.unwrap();
     reports_misplaced_mail(&system).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn without_a_cluster_a_tell_through_the_other_store_of_the_process_fails() {
+    let system = System::builder("shop").clock(Paused::new()).start();
+    let start = async || Durables::start(&system, MemoryStore::new()).await.unwrap();
+    start().await.run::<Stock>().await.unwrap();
+    let why = start().await.actors::<Stock>().get("tea").reserve().tell().await.unwrap_err();
+    assert!(why.to_string().contains("another `Durables`"), "{why}");
+}
