@@ -235,6 +235,7 @@ impl Engine {
         if self.poll_at <= now.instant {
             self.polls_idly = self.wants_mail.is_empty() && self.flights.all.is_empty();
             self.wants_pauses = self.has_queues;
+            self.cache.hot.expire(now.instant);
             self.poll_at = now.instant + self.poll_pause();
             if !self.omits(Safeguard::Polls) {
                 self.wants_mail = ShardSet::ALL;

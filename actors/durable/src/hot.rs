@@ -106,6 +106,18 @@ impl HotStates {
         });
     }
 
+    /// Drops the oldest entries as far as they have expired, so that an idle kind frees their memory.
+    pub(crate) fn expire(&self, now: Instant) {
+        let mut expired = Vec::new();
+        let mut table = self.table.lock();
+        while let Some((&number, oldest)) = table.entries.first_key_value()
+            && oldest.is_expired(now)
+        {
+            expired.push(table.remove(number));
+        }
+        drop(table);
+    }
+
     /// Runs a change that may remove an entry, and then enforces the bounds.
     fn edit<R>(&self, change: impl FnOnce(&mut Table, Instant) -> (R, Option<Entry>)) -> R {
         let now = Instant::now();

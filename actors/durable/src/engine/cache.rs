@@ -14,14 +14,14 @@ const ENTRY_BYTES: usize = 128;
 /// The share of the cache that the texts always leave to the decoded states.
 const DECODED_ONE_IN: usize = 8;
 
-/// A cache with two generations. When the young one or the whole is full, the old one is dropped. It is never iterated.
+/// A cache with two generations. When the young one is full, the old one is dropped. It is never iterated.
 pub(super) struct Cache {
     young: Generation,
     old: Generation,
     young_bytes: usize,
     old_bytes: usize,
     bytes_max: usize,
-    /// The decoded states, in the room that the texts leave. The engine only passes them to the turns.
+    /// The decoded states, in the room that the texts leave.
     pub(super) hot: Arc<HotStates>,
 }
 
@@ -52,17 +52,15 @@ impl Cache {
     /// Adds the state of a key that was taken before.
     pub(super) fn put(&mut self, key: Arc<str>, tenure: u64, state: Option<State>) {
         let bytes = bytes(&key, state.as_ref());
-        if bytes > self.bytes_max / 2 {
+        let generation_bytes_max = (self.bytes_max - self.bytes_max / DECODED_ONE_IN) / 2;
+        if bytes > generation_bytes_max {
             return;
         }
-        if self.young_bytes + bytes > self.bytes_max / 2 {
+        if self.young_bytes + bytes > generation_bytes_max {
             (self.old, self.old_bytes) = (take(&mut self.young), take(&mut self.young_bytes));
         }
         self.young_bytes += bytes;
         self.young.insert(key, (tenure, state));
-        if self.young_bytes + self.old_bytes > self.bytes_max - self.bytes_max / DECODED_ONE_IN {
-            (self.old, self.old_bytes) = (Generation::new(), 0);
-        }
         let free_bytes = self.bytes_max - self.young_bytes - self.old_bytes;
         self.hot.set_bytes_max(free_bytes.min(self.bytes_max / 2));
     }

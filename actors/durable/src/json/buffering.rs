@@ -17,6 +17,12 @@ use super::layout::{Fields, Layout};
 /// The end of a marked text. Every reader of JSON skips it.
 const MARK: char = ' ';
 
+/// The number of the items for which a `Vec` first allocates room.
+const LIST_ITEMS_MIN: usize = 4;
+
+/// The number of the entries in a node of a `BTreeMap`.
+const MAP_ENTRIES_MIN: usize = 11;
+
 pub(super) fn is_marked(json: &str) -> bool {
     json.ends_with(MARK)
 }
@@ -52,7 +58,6 @@ macro_rules! containers {
 macro_rules! structs {
     ($($method:ident($($name:ident: $type:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Self::Error> {
-            self.1.fields.set(Fields::default());
             let value = self.0.$method($($name,)* Watched(visitor, self.1));
             self.1.end_struct::<V>();
             value
@@ -72,6 +77,7 @@ macro_rules! contents {
     ($($method:ident($access:ident) $(is_object: $is_object:literal)?;)*) => {$(
         fn $method<A: $access<'de>>(self, content: A) -> Result<Self::Value, A::Error> {
             $(self.1.is_object.get_or_init(|| $is_object);)?
+            self.1.fields.set(Fields::default());
             self.0.$method(Watched(content, self.1))
         }
     )*};
@@ -170,7 +176,11 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Watched<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.0.next_element_seed(Watched(seed, self.1))
+        let item = self.0.next_element_seed(Watched(seed, self.1));
+        if matches!(item, Ok(None)) {
+            self.1.end_collection(LIST_ITEMS_MIN * size_of::<S::Value>());
+        }
+        item
     }
 
     fn next_element<T: Deserialize<'de>>(&mut self) -> Result<Option<T>, A::Error> {
@@ -207,7 +217,10 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
     fn next_entry<K: Deserialize<'de>, T: Deserialize<'de>>(
         &mut self,
     ) -> Result<Option<(K, T)>, A::Error> {
-        let Some(key) = self.next_key()? else { return Ok(None) };
+        let Some(key) = self.next_key()? else {
+            self.1.end_collection(MAP_ENTRIES_MIN * size_of::<(K, T)>());
+            return Ok(None);
+        };
         Ok(Some((key, self.next_value()?)))
     }
 }

@@ -25,7 +25,7 @@ impl Ignored {
         let mut found = Self::default();
         let mut tokens = tokens(json);
         let (mut level, mut previous, mut deep) = (0, "", None);
-        for address in layout.skipped.take() {
+        'skipped: for address in layout.skipped.take() {
             for (at, token) in tokens.by_ref() {
                 let is_top = level == 1 && layout.is_object.get() == Some(&true);
                 let name = std::mem::replace(&mut previous, token);
@@ -40,8 +40,10 @@ impl Ignored {
                     Some(Ok(name)) => drop(found.top.insert(name)),
                     _ => deep = Some(at),
                 }
-                break;
+                continue 'skipped;
             }
+            // A part that is not found cannot be written back.
+            deep = Some(0);
         }
         found.deep = deep.map(|at| Node::parse(json).path_at(at));
         found

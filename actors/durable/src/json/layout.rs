@@ -26,7 +26,7 @@ pub(super) struct Layout {
     pub(super) is_opaque: Cell<bool>,
     /// The sizes of all parts. A part within a part counts twice, which allows for the spare room of collections.
     pub(super) bytes: Cell<usize>,
-    /// The fields of the innermost struct so far.
+    /// The fields of the innermost struct, or the values of the innermost collection, so far.
     pub(super) fields: Cell<Fields>,
     /// True if the types are examined, which only a state needs.
     is_state: bool,
@@ -88,6 +88,16 @@ impl Layout {
         }
     }
 
+    /// Ends a collection, and counts the spare room of its first allocation, which has `bytes_min`.
+    #[inline]
+    pub(super) fn end_collection(&self, bytes_min: usize) {
+        let Fields { optional_bytes, other_bytes } = self.fields.get();
+        let used_bytes = optional_bytes + other_bytes;
+        if used_bytes > 0 {
+            self.bytes.set(self.bytes.get() + bytes_min.saturating_sub(used_bytes));
+        }
+    }
+
     /// Ends a struct. If it is larger than its decoded fields, it has one with `skip`, or the text leaves one out.
     #[inline]
     pub(super) fn end_struct<'de, V: Visitor<'de>>(&self) {
@@ -144,7 +154,7 @@ fn is_cell(name: &str) -> bool {
     CELLS.iter().any(|it| name.contains(it))
 }
 
-/// Returns whether the default of a type has no parts, so that a field which a text leaves out hides nothing.
+/// Returns whether the `Default` of a type has no parts. Only a custom default can hide a cell in such a field.
 #[inline]
 fn is_optional(name: &str) -> bool {
     name.starts_with("core::option::Option<")

@@ -118,6 +118,15 @@ fn a_state_whose_text_leaves_out_only_optional_fields_is_shareable() {
 }
 
 #[test]
+fn the_memory_of_a_state_includes_the_spare_room_of_small_collections() {
+    let bytes = |json| decode_fields::<Vec<BTreeMap<String, Value>>>(json).unwrap().bytes;
+    let node_bytes = 11 * size_of::<(String, Value)>();
+    assert!(bytes("[{},{}]") < node_bytes);
+    assert!(bytes(r#"[{"a":1},{"a":{"b":1}}]"#) > 3 * node_bytes);
+    assert!(bytes(r#"[{"a":[1]}]"#) > node_bytes + 4 * size_of::<Value>());
+}
+
+#[test]
 fn a_field_that_is_written_but_not_read_is_refused_with_advice() {
     #[derive(Debug, Serialize, Deserialize)]
     struct Bill {

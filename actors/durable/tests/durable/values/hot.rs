@@ -162,8 +162,8 @@ async fn decoded_states_get_the_room_that_texts_leave_which_is_at_least_an_eight
     let options = Options::new().cache_bytes_max(26_000);
     let (_system, counters) = run::<Counter>(&Bench::new(), options).await;
     let before = ALIVE.get();
-    // The cache has room for 20 texts, and keeps up to 17.
-    for (keys, alive) in [(0..10, 4), (10..17, 2), (17..20, 3)] {
+    // The cache has room for 20 texts, and keeps up to 16.
+    for (keys, alive) in [(0..8, 4), (8..16, 2), (16..20, 4)] {
         for key in keys {
             counters.get(key.to_string()).add(1).await.unwrap();
         }
@@ -185,6 +185,8 @@ async fn a_decoded_state_expires_after_a_second_even_if_it_is_read() {
         assert_eq!(DECODED.take(), decodings);
     }
     assert_eq!(ALIVE.get() - before, 1);
+    tokio::time::sleep(SECOND * 2).await;
+    assert_eq!(ALIVE.get(), before, "an idle kind must drop its values");
 }
 
 /// Declares a test of a state in whose `$part` a read can count. `$decodings` are those of two harmless reads.
