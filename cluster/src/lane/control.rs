@@ -163,7 +163,9 @@ impl ControlSender {
         lanes: impl IntoIterator<Item = &'a Self>,
         message: &ControlMessage,
     ) {
-        let mut bytes = vec![0; 4];
+        // The change of one registration or subscription usually fits.
+        let mut bytes = Vec::with_capacity(128);
+        bytes.extend([0_u8; 4]);
         let (encoded, since) = match message {
             ControlMessage::Core(message) => {
                 (codec::encode(message, &mut bytes, CONTROL_BYTES_MAX), 0)

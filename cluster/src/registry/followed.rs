@@ -13,7 +13,7 @@ use umbel_actors::__private::named::{Directory, Listing, Named};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::wire::{ActorPath, Encode, Imported, Route, RouteError, WireError};
 use umbel_actors::{Exit, System, Watch};
-use umbel_protocol::{Entry, Found, Query, RegistryEvent, ReplicaEventKind};
+use umbel_protocol::{Entry, EntryName, Found, Query, RegistryEvent, ReplicaEventKind};
 
 use super::schema_of;
 use crate::context::NodeContext;
@@ -44,7 +44,7 @@ struct Table {
 }
 
 /// The name in a query, by which events find it; the path of the query; and the type of the messages.
-type Key = (Option<String>, Arc<str>, String);
+type Key = (Option<EntryName>, Arc<str>, String);
 
 impl FollowedNames {
     pub(crate) fn new(context: Weak<NodeContext>, system: System) -> Self {
@@ -54,7 +54,9 @@ impl FollowedNames {
     /// Returns the target that all addresses of a query and a type of messages share.
     pub(super) fn get(&self, query: &Query, schema: String) -> Arc<Named> {
         let path: Arc<str> = format!("{PREFIX}{}", query.to_path()).into();
-        let key = (query.wanted_name().map(str::to_owned), path.clone(), schema.clone());
+        // No event has an invalid name, so any key serves for one.
+        let name = query.wanted_name().map(|it| EntryName::new(it).unwrap_or_default());
+        let key = (name, path.clone(), schema.clone());
         let mut table = self.table.lock();
         if let Some((_, named)) = table.names.get(&key) {
             return named.clone();
@@ -94,8 +96,8 @@ impl FollowedNames {
             return;
         }
         let is_busy_changed = is.is_some_and(Entry::is_busy) != was.is_some_and(Entry::is_busy);
-        for name in [None, Some(event.key.name.to_string())] {
-            let from = table.names.range((name.clone(), Arc::<str>::from(""), String::new())..);
+        for name in [None, Some(event.key.name.clone())] {
+            let from = table.names.range((name.clone(), Arc::<str>::default(), String::new())..);
             for (_, (query, named)) in from.take_while(|(key, _)| key.0 == name) {
                 let matches = |entry| query.matches(&event.key.name, entry);
                 if is_busy_changed || is.is_some_and(matches) != was.is_some_and(matches) {
