@@ -22,13 +22,17 @@ pub(crate) struct Backlog<T> {
     has_urgent: AtomicBool,
 }
 
+/// The order keeps the fields that a single message changes next to the lock.
+#[repr(C)]
 struct State<T> {
-    waiting: VecDeque<T>,
-    /// The messages that go before all others, also those of the batch.
-    urgent: VecDeque<T>,
     is_idle: bool,
     is_closed: bool,
     waker: Option<Waker>,
+    /// The message before those in `waiting`. An actor that gets one at a time needs no buffer.
+    first: Option<T>,
+    waiting: VecDeque<T>,
+    /// The messages that go before all others, also those of the batch.
+    urgent: VecDeque<T>,
 }
 
 /// The result of [`Backlog::refill`].
@@ -45,7 +49,8 @@ pub(crate) enum Refill {
 impl<T> Backlog<T> {
     pub(crate) fn new() -> Self {
         let (waiting, urgent) = Default::default();
-        let state = State { waiting, urgent, is_idle: true, is_closed: false, waker: None };
+        let state =
+            State { is_idle: true, is_closed: false, waker: None, first: None, waiting, urgent };
         Self { state: Mutex::new(state), has_urgent: AtomicBool::new(false) }
     }
 
@@ -56,7 +61,11 @@ impl<T> Backlog<T> {
         if state.is_closed {
             return Err(message);
         }
-        state.waiting.push_back(message);
+        if state.first.is_none() && state.waiting.is_empty() {
+            state.first = Some(message);
+        } else {
+            state.waiting.push_back(message);
+        }
         wake(state);
         Ok(())
     }
@@ -135,28 +144,48 @@ impl<T> Backlog<T> {
     /// and the next sender wakes `waker`.
     #[inline]
     pub(crate) fn refill(&self, batch: &mut VecDeque<T>, waker: Option<&Waker>) -> Refill {
+        match self.pop_and_refill(batch, waker) {
+            Ok(first) => {
+                batch.push_front(first);
+                Refill::Filled
+            }
+            Err(refill) => refill,
+        }
+    }
+
+    /// Works as [`Self::refill`] does, but returns the first message if that is in no buffer.
+    #[inline]
+    pub(crate) fn pop_and_refill(
+        &self,
+        batch: &mut VecDeque<T>,
+        waker: Option<&Waker>,
+    ) -> Result<T, Refill> {
         let mut state = self.state.lock();
         if !state.urgent.is_empty() {
-            return Refill::Filled;
+            return Err(Refill::Filled);
         }
         if !state.waiting.is_empty() {
             mem::swap(&mut state.waiting, batch);
-            return Refill::Filled;
+            return state.first.take().ok_or(Refill::Filled);
+        }
+        if let Some(first) = state.first.take() {
+            return Ok(first);
         }
         free_if_large(&mut state.waiting);
         free_if_large(batch);
         if state.is_closed {
-            return Refill::Closed;
+            return Err(Refill::Closed);
         }
         state.is_idle = true;
         state.waker = waker.cloned();
-        Refill::Idle
+        Err(Refill::Idle)
     }
 
     /// Puts messages that the actor has not handled before the waiting ones.
     pub(crate) fn give_back(&self, mut batch: VecDeque<T>) {
         if !batch.is_empty() {
             let mut state = self.state.lock();
+            batch.extend(state.first.take());
             batch.append(&mut state.waiting);
             state.waiting = batch;
         }
@@ -173,6 +202,9 @@ impl<T> Backlog<T> {
     pub(crate) fn take_all(&self) -> VecDeque<T> {
         let mut state = self.state.lock();
         let mut all = mem::take(&mut state.waiting);
+        if let Some(first) = state.first.take() {
+            all.push_front(first);
+        }
         let mut urgent = mem::take(&mut state.urgent);
         while let Some(message) = urgent.pop_back() {
             all.push_front(message);

@@ -71,10 +71,17 @@ impl<M: Message> Inbox<M> {
             if !incarnation.lifecycle.state().takes_next() {
                 return Poll::Ready(None);
             }
-            let Some(next) = incarnation.pop_urgent().or_else(|| batch.pop_front()) else {
-                match incarnation.backlog.refill(batch, Some(cx.waker())) {
-                    Refill::Filled => continue,
-                    Refill::Closed => {
+            let next = match incarnation.pop_urgent().or_else(|| batch.pop_front()) {
+                Some(next) => next,
+                None => match incarnation.backlog.pop_and_refill(batch, Some(cx.waker())) {
+                    Ok(next) if incarnation.lifecycle.state().takes_next() => next,
+                    // The message may have been sent after the request to stop.
+                    Ok(unread) => {
+                        batch.push_front(unread);
+                        return Poll::Ready(None);
+                    }
+                    Err(Refill::Filled) => continue,
+                    Err(Refill::Closed) => {
                         let is_done = ready!(self.work_wait.poll(cx, incarnation, stash.is_some()));
                         // The last result may have just arrived.
                         if is_done && incarnation.backlog.refill(batch, None) == Refill::Filled {
@@ -82,13 +89,15 @@ impl<M: Message> Inbox<M> {
                         }
                         return Poll::Ready(None);
                     }
-                    Refill::Idle => self.pace.reset(),
-                }
-                let Some(idle) = idle else { return Poll::Pending };
-                *is_asked = false;
-                self.work = Work::Job;
-                incarnation.set_work(Work::Job);
-                return idle.poll(cx).map(|message| Some((message, Turn::default())));
+                    Err(Refill::Idle) => {
+                        self.pace.reset();
+                        let Some(idle) = idle else { return Poll::Pending };
+                        *is_asked = false;
+                        self.work = Work::Job;
+                        incarnation.set_work(Work::Job);
+                        return idle.poll(cx).map(|message| Some((message, Turn::default())));
+                    }
+                },
             };
             self.pace.record(next.meta.ask.is_some());
             let work = next.meta.rare.as_ref().map_or(Work::Job, |rare| rare.work);

@@ -51,6 +51,30 @@ fn an_idle_actor_keeps_a_small_buffer_and_frees_a_large_one() {
     }
 }
 
+#[test]
+fn messages_that_arrive_one_at_a_time_need_no_buffer() {
+    let (backlog, mut batch) = (Backlog::new(), VecDeque::new());
+    for message in 1..=3 {
+        backlog.push(message).unwrap();
+        assert_eq!(backlog.pop_and_refill(&mut batch, None), Ok(message));
+    }
+    assert_eq!((batch.capacity(), backlog.state.lock().waiting.capacity()), (0, 0));
+}
+
+#[test]
+fn a_single_message_stays_behind_urgent_and_returned_ones_and_before_later_ones() {
+    for returned in [vec![], vec![2]] {
+        let backlog = Backlog::new();
+        backlog.push(3).unwrap();
+        backlog.push_all(&mut [4].into());
+        backlog.give_back(returned.clone().into());
+        backlog.push(5).unwrap();
+        backlog.push_urgent(1, 1).unwrap();
+        assert_eq!(backlog.pop_and_refill(&mut VecDeque::new(), None), Err(Refill::Filled));
+        assert_eq!(backlog.take_all(), [vec![1], returned, vec![3, 4, 5]].concat());
+    }
+}
+
 proptest! {
     /// Each number is the size of a batch that is pushed. With zero, the actor handles one message.
     #[test]
