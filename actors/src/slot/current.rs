@@ -13,11 +13,13 @@ use arc_swap::{ArcSwapOption, Guard};
 pub(super) struct Current<T> {
     first: OnceLock<Arc<T>>,
     is_first: AtomicBool,
-    later: ArcSwapOption<T>,
+    /// Created for the second value, because its `Drop` visits a record of each thread.
+    later: OnceLock<ArcSwapOption<T>>,
 }
 
 /// A borrowed current value.
 pub(super) enum CurrentRef<'a, T> {
+    None,
     First(&'a Arc<T>),
     Later(Guard<Option<Arc<T>>>),
 }
@@ -26,6 +28,7 @@ impl<T> CurrentRef<'_, T> {
     #[inline]
     pub(super) fn get(&self) -> Option<&Arc<T>> {
         match self {
+            Self::None => None,
             Self::First(first) => Some(first),
             Self::Later(later) => later.as_ref(),
         }
@@ -34,18 +37,14 @@ impl<T> CurrentRef<'_, T> {
 
 impl<T> Current<T> {
     pub(super) fn empty() -> Self {
-        Self {
-            first: OnceLock::new(),
-            is_first: AtomicBool::new(false),
-            later: ArcSwapOption::empty(),
-        }
+        Self { first: OnceLock::new(), is_first: AtomicBool::new(false), later: OnceLock::new() }
     }
 
     #[inline]
     pub(super) fn load(&self) -> CurrentRef<'_, T> {
         match self.first.get() {
             Some(first) if self.is_first.load(Ordering::Acquire) => CurrentRef::First(first),
-            _ => CurrentRef::Later(self.later.load()),
+            _ => self.later.get().map_or(CurrentRef::None, |it| CurrentRef::Later(it.load())),
         }
     }
 
@@ -63,7 +62,7 @@ impl<T> Current<T> {
         match self.first.set(with) {
             Ok(()) => self.is_first.store(true, Ordering::Release),
             Err(later) => {
-                self.later.store(Some(later));
+                self.later.get_or_init(ArcSwapOption::empty).store(Some(later));
                 self.is_first.store(false, Ordering::Release);
             }
         }
@@ -74,10 +73,11 @@ impl<T> Current<T> {
         if self.first.get().is_some_and(|first| Arc::ptr_eq(first, of)) {
             return self.is_first.swap(false, Ordering::AcqRel);
         }
-        let seen = self.later.load();
+        let Some(later) = self.later.get() else { return false };
+        let seen = later.load();
         let is_here = seen.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, of));
         if is_here {
-            self.later.compare_and_swap(&*seen, None);
+            later.compare_and_swap(&*seen, None);
         }
         is_here
     }
