@@ -23,6 +23,8 @@ pub(crate) struct HookContext {
     pub(crate) system: System,
     pub(crate) slot: Arc<dyn AnySlot>,
     pub(crate) incarnation: Arc<dyn AnyIncarnation>,
+    /// A copy of the slot's position, which each poll reads. It never changes after the first start.
+    pub(crate) position: u32,
     /// The grant of an owned actor, and the sign that its lease is in use.
     grant: Option<(Arc<Grant>, watch::Receiver<()>)>,
     /// True while the timers that a hook starts to its own actor end with the incarnation.
@@ -43,7 +45,17 @@ impl HookContext {
     ) -> Self {
         let grant = slot.head().grant.get().map(|it| (it.clone(), it.lease.add_user()));
         let (owns_timers, owns_all_timers) = (AtomicBool::new(true), AtomicBool::new(false));
-        Self { system, slot, incarnation, grant, owns_timers, owns_all_timers, entities: None }
+        let position = slot.head().position.load(Ordering::Relaxed);
+        Self {
+            system,
+            slot,
+            incarnation,
+            position,
+            grant,
+            owns_timers,
+            owns_all_timers,
+            entities: None,
+        }
     }
 
     pub(crate) fn for_entities(&self) -> Self {

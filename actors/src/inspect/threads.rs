@@ -128,7 +128,7 @@ impl HookContext {
     /// Records that this thread runs a hook of the actor.
     #[inline]
     pub(crate) fn mark_thread(&self) -> Marked<'_> {
-        self.system.threads().mark(self.slot.head().position.load(Relaxed), OF_ACTOR)
+        self.system.threads().mark(self.position, OF_ACTOR)
     }
 }
 
