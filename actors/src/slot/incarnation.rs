@@ -33,6 +33,7 @@ use crate::wire::Unanswered;
 /// the end of the gate on. This order keeps the two sides on different cache lines.
 #[repr(C)]
 pub(crate) struct Incarnation<M: Message> {
+    methods: Option<MethodCounts>,
     handled: Counter,
     /// Set before the first urgent message. Until then the actor does not look for one.
     has_had_urgent: AtomicBool,
@@ -50,7 +51,6 @@ pub(crate) struct Incarnation<M: Message> {
     /// The runtime that the actor runs on.
     pub(super) runtime: Handle,
     pub(super) slot: Weak<Slot<M>>,
-    methods: Option<Box<MethodCounts>>,
 }
 
 /// The values that are kept while the actor handles a message.

@@ -16,10 +16,10 @@ pub(super) struct MethodCounts {
 
 impl MethodCounts {
     /// Returns `None` if the actor has no methods.
-    pub(super) fn new(kind: &'static str, names: &'static [&'static str]) -> Option<Box<Self>> {
+    pub(super) fn new(kind: &'static str, names: &'static [&'static str]) -> Option<Self> {
         let handled = names.iter().map(|_| OnceLock::new()).collect();
         let last = AtomicUsize::new(usize::MAX);
-        (!names.is_empty()).then(|| Box::new(Self { kind, names, handled, last }))
+        (!names.is_empty()).then_some(Self { kind, names, handled, last })
     }
 
     /// Records that the actor takes a call, and returns the counter of its method.
