@@ -153,7 +153,7 @@ impl<T> Backlog<T> {
         }
     }
 
-    /// Works as [`Self::refill`] does, but returns the first message if that is in no buffer.
+    /// Works as [`Self::refill`] does, but returns `first` if it is next. The messages behind it go into `batch`.
     #[inline]
     pub(crate) fn pop_and_refill(
         &self,

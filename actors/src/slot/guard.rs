@@ -58,6 +58,7 @@ impl<M: Message> IncarnationGuard<M> {
         if !matches!(owner.head.place, Place::Test) {
             system.running().insert(Arc::clone(&owner) as _);
         }
+        // The context copies the position, so the actor is listed before.
         let hooks = HookContext::new(system, Arc::clone(&owner) as _, incarnation.clone());
         Self { hooks, end: Some(End { incarnation, owner: Some(owner) }) }
     }
