@@ -64,7 +64,9 @@ pub enum AcquireError {
         waited: Duration,
     },
     /// The limit is not reached, but no further connection could be opened in time.
-    #[error("no connection within {waited:?}: the database does not respond")]
+    #[error(
+        "no connection within {waited:?}: the database does not respond, or has too many connections"
+    )]
     NoAnswer {
         /// The time that the caller waited.
         waited: Duration,
