@@ -54,8 +54,6 @@ struct State {
     actors: BTreeMap<EntryKey, CheckedActor>,
     /// Times of the next checks, in order.
     wakes: BTreeSet<(Duration, EntryKey)>,
-    /// The time by which the task of the checks wakes by itself, if it has set one.
-    alarm: Option<Duration>,
     /// Number of registrations so far. It identifies each one, so that a result for an earlier
     /// registration is ignored.
     registrations: u64,
@@ -110,15 +108,6 @@ impl CheckedActors {
     fn now(&self) -> Duration {
         self.started.elapsed()
     }
-
-    /// Wakes the task of the checks if one is due before its alarm.
-    fn notify_if_earlier(&self, state: &State) {
-        if let Some((next, _)) = state.wakes.first()
-            && state.alarm.is_none_or(|alarm| *next < alarm)
-        {
-            self.changed.notify_one();
-        }
-    }
 }
 
 impl NodeContext {
@@ -163,11 +152,11 @@ impl NodeContext {
         let replaced = state.forget(&key);
         state.actors.insert(key.clone(), checked);
         state.set_wake(&key);
-        self.checked_actors.notify_if_earlier(&state);
         drop(state);
         // A custom check may have captured values of the user. Drop them outside the lock, here and
         // below.
         drop(replaced);
+        self.checked_actors.changed.notify_one();
         Ok(())
     }
 
@@ -316,10 +305,7 @@ impl NodeContext {
                 Some((at, key)) if at <= now => {
                     due.extend(self.step(&mut state, &key, CheckupInput::Tick));
                 }
-                next => {
-                    state.alarm = next.map(|(at, _)| at);
-                    return (due, state.alarm);
-                }
+                next => return (due, next.map(|(at, _)| at)),
             }
         }
         (due, Some(now))

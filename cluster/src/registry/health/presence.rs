@@ -15,15 +15,15 @@ impl NodeContext {
         for key in state.keys_of(actor) {
             self.update_entry_presence(&mut state, &key);
         }
-        self.checked_actors.notify_if_earlier(&state);
+        drop(state);
+        self.checked_actors.changed.notify_one();
     }
 
     /// Updates the health of an actor under one of its names. An actor can have thousands of names, so
     /// registering it must not go through all of them.
     pub(in crate::registry) fn update_presence_as(&self, name: EntryName, actor: u64) {
-        let mut state = self.checked_actors.state.lock();
-        self.update_entry_presence(&mut state, &(actor, name));
-        self.checked_actors.notify_if_earlier(&state);
+        self.update_entry_presence(&mut self.checked_actors.state.lock(), &(actor, name));
+        self.checked_actors.changed.notify_one();
     }
 
     fn update_entry_presence(&self, state: &mut State, key: &EntryKey) {
