@@ -287,8 +287,7 @@ impl SqlStore {
         // The machines of a simulation can share a file, which takes the place of PostgreSQL.
         if self.postgres().is_none() && deployment == Deployment::Production && !is_simulated() {
             return Err(
-                "the nodes of a production cluster cannot share SQLite; use PostgreSQL, or pass the `System` to \
-                 `Durables::start` if there is only one process".into()
+                "the nodes of a production cluster cannot share SQLite; use PostgreSQL".into()
             );
         }
         let mut lock = self.0.lock.lock();
