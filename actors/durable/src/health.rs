@@ -53,6 +53,10 @@ impl Health {
         self.update(kind, |it| it.turn_within = turn_within);
     }
 
+    pub(crate) fn is_declared(&self, kind: &str) -> bool {
+        self.conditions.lock().kinds.contains_key(kind)
+    }
+
     fn update(&self, kind: &'static str, change: impl FnOnce(&mut Kind)) {
         change(self.conditions.lock().kinds.entry(kind).or_default());
     }

@@ -79,10 +79,12 @@ impl Shared {
         self.readings().iter().flat_map(|it| &it.kinds).any(|it| it.runs && it.name == kind)
     }
 
-    /// Returns whether only another `Durables` of the system runs a kind.
-    pub(crate) fn runs_on_other_store(&self, kind: &str) -> bool {
-        let runs_here = self.keep_answers.lock().contains_key(kind);
-        !runs_here && self.runs_in_system(kind)
+    /// Returns whether only another `Durables` of the system has started a kind. Its worker need not run now.
+    pub(crate) fn is_started_elsewhere(&self, kind: &str) -> bool {
+        // Only the start of a kind sets this option.
+        let has_it =
+            |it: &Reading| it.kinds.iter().any(|it| it.name == kind && it.turn_within_ms > 0);
+        !self.health.is_declared(kind) && self.readings().iter().any(has_it)
     }
 
     pub(crate) fn queues(&self) -> Result<&dyn Queues, StoreError> {

@@ -46,8 +46,8 @@ impl Client {
             {
                 return None;
             }
-        } else if self.shared.runs_on_other_store(self.kind) {
-            // A kind that is just starting on this store can look the same, so the caller tries again.
+        } else if self.shared.is_started_elsewhere(self.kind) {
+            // The kind may still start on this store too, so the caller tries again.
             return Some(Outcome::Later(format!(
                 "`{}` runs under another `Durables`: use the `Actors` of that one",
                 self.kind
