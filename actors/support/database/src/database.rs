@@ -64,9 +64,7 @@ pub enum AcquireError {
         waited: Duration,
     },
     /// The limit is not reached, but no further connection could be opened in time.
-    #[error(
-        "no connection within {waited:?}: the database does not respond, or has too many connections"
-    )]
+    #[error("no connection within {waited:?}: the database does not respond")]
     NoAnswer {
         /// The time that the caller waited.
         waited: Duration,
