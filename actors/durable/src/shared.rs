@@ -79,12 +79,16 @@ impl Shared {
         self.readings().iter().flat_map(|it| &it.kinds).any(|it| it.runs && it.name == kind)
     }
 
-    /// Returns whether only another `Durables` of the system has started a kind. Its worker need not run now.
+    /// Returns whether another `Durables` of the system has a kind, and this one does not run it.
     pub(crate) fn is_started_elsewhere(&self, kind: &str) -> bool {
+        if self.health.is_declared(kind) {
+            // A declaration outlasts its kind, so only a running worker shows which store has it now.
+            return !self.keep_answers.lock().contains_key(kind) && self.runs_in_system(kind);
+        }
         // Only the start of a kind sets this option.
         let has_it =
             |it: &Reading| it.kinds.iter().any(|it| it.name == kind && it.turn_within_ms > 0);
-        !self.health.is_declared(kind) && self.readings().iter().any(has_it)
+        self.readings().iter().any(has_it)
     }
 
     pub(crate) fn queues(&self) -> Result<&dyn Queues, StoreError> {

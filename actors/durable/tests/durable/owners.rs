@@ -207,3 +207,13 @@ async fn a_resource_that_owns_the_durables_is_dropped_at_the_shutdown() {
     sleep(SECOND).await;
     assert_eq!(Arc::strong_count(&site.log), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_tell_through_the_store_that_a_kind_has_left_for_another_one_fails() {
+    let site = Site::new().await;
+    site.load("old", Options::new()).await.stop(Instant::now() + SECOND).await;
+    let second = Durables::start(&site.system, MemoryStore::new()).await.unwrap();
+    second.run::<Payer>().await.unwrap().get("a").paid().await.unwrap();
+    let why = site.payers.get("a").pay(0).tell().await.unwrap_err();
+    assert!(why.to_string().contains("another `Durables`"), "{why}");
+}
