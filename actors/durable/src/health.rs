@@ -53,8 +53,9 @@ impl Health {
         self.update(kind, |it| it.turn_within = turn_within);
     }
 
-    pub(crate) fn is_declared(&self, kind: &str) -> bool {
-        self.conditions.lock().kinds.contains_key(kind)
+    /// Returns whether a kind has a worker, or `None` if it was never started.
+    pub(crate) fn runs(&self, kind: &str) -> Option<bool> {
+        self.conditions.lock().kinds.get(kind).map(|it| it.workers > 0)
     }
 
     fn update(&self, kind: &'static str, change: impl FnOnce(&mut Kind)) {

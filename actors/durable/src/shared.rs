@@ -81,14 +81,17 @@ impl Shared {
 
     /// Returns whether another `Durables` of the system has a kind, and this one does not run it.
     pub(crate) fn is_started_elsewhere(&self, kind: &str) -> bool {
-        if self.health.is_declared(kind) {
-            // A declaration outlasts its kind, so only a running worker shows which store has it now.
-            return !self.keep_answers.lock().contains_key(kind) && self.runs_in_system(kind);
+        let runs_here = self.health.runs(kind);
+        let views = self.system.views().into_iter().filter_map(|(_, view)| view.durable());
+        let others = views.filter(|it| !std::ptr::addr_eq(Arc::as_ptr(it), self));
+        let mut found = others.flat_map(|it| it.read().kinds).filter(|it| it.name == kind);
+        match runs_here {
+            Some(true) => false,
+            // Both may have started it once, so only a worker shows which store has the kind now.
+            Some(false) => found.any(|it| it.runs),
+            // Only the start of a kind sets this option. Its worker may not run yet.
+            None => found.any(|it| it.runs || it.turn_within_ms > 0),
         }
-        // Only the start of a kind sets this option.
-        let has_it =
-            |it: &Reading| it.kinds.iter().any(|it| it.name == kind && it.turn_within_ms > 0);
-        self.readings().iter().any(has_it)
     }
 
     pub(crate) fn queues(&self) -> Result<&dyn Queues, StoreError> {
