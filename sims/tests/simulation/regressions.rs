@@ -150,6 +150,19 @@ fn a_worker_whose_last_shard_is_revoked_refuses_its_unread_calls() {
     holds("failover", 217, None);
 }
 
+/// The node that starts has heard of the leader, but has not yet got its table.
+#[cfg(feature = "command")]
+#[test]
+fn a_node_that_starts_while_the_leader_dies_does_not_delay_the_election() {
+    let plan = r#"[
+        {"at_ms":0,"fault":{"reorder":{"percent":20}}},
+        {"at_ms":255,"fault":{"interrupt":{"at":"commit","skip":4,"by":{"kill":30}}}},
+        {"at_ms":5842,"fault":{"kill":{"node":2,"down_ms":7000}}},
+        {"at_ms":13027,"fault":{"interrupt":{"at":"await","skip":0,"by":{"kill":1}}}}
+    ]"#;
+    holds_under("failover", 95, plan);
+}
+
 #[test]
 fn a_late_entity_reaches_a_holder_that_has_become_a_new_incarnation() {
     holds("operations", 1151, None);

@@ -79,6 +79,8 @@ impl Evidence {
                 hears(peer)
                     && roster.version(peer) >= Version::V3
                     && status.group == roster.own.group
+                    // A starting peer without a table misses no session. Its index is announced late.
+                    && (status.index > 0 || status.session.is_some())
             });
             let agreed = witnesses.try_fold(own, |strongest, (_, status)| {
                 status.unheard.iter().find(|(it, _)| it == id).map(|(_, it)| strongest.max(*it))

@@ -32,7 +32,8 @@ impl Scene {
     fn after(&mut self, seconds: u64, report: Option<Absence>) -> Option<Absence> {
         self.now += Duration::from_secs(seconds);
         let unheard = Vec::from_iter(report.map(|it| (SUSPECT, it)));
-        self.roster.hear(self.now, id("witness").name, Status { unheard, ..Status::default() });
+        let status = Status { index: 2, unheard, ..Status::default() };
+        self.roster.hear(self.now, id("witness").name, status);
         self.verdict()
     }
 
@@ -81,6 +82,23 @@ fn a_peer_of_an_earlier_release_is_no_witness() {
     let mut scene = Scene::new();
     scene.roster.versions.insert(id("witness").name, Version::V2);
     assert_eq!([1, 1].map(|it| scene.after(it, None)), [None, Some(Silent)]);
+}
+
+#[test]
+fn a_starting_peer_is_no_witness_until_it_has_a_table_or_a_session() {
+    for (index, session, expected) in
+        [(0, None, Some(Gone)), (1, None, None), (0, Some(SessionId(2)), None)]
+    {
+        let mut scene = Scene::new();
+        scene.roster.unlink(&id("suspect"));
+        scene.roster.dial_refused(&id("suspect").name);
+        scene.roster.hear(
+            scene.now,
+            id("witness").name,
+            Status { index, session, ..Status::default() },
+        );
+        assert_eq!(scene.verdict(), expected);
+    }
 }
 
 #[test]
