@@ -27,6 +27,18 @@ async function inspect(page, view, name = view) {
   if (view === "cluster") console.log(`first page with all assets: ${bytes} bytes`);
 }
 
+async function readMap(page) {
+  await page.goto(new URL("cluster", url).href);
+  for (const width of [1100, 1280, 1400, 1440]) {
+    await page.setViewportSize({ width, height: 800 });
+    const pixels = await page.evaluate(() => {
+      const label = document.querySelector(".map text");
+      return parseFloat(getComputedStyle(label).fontSize) * label.getScreenCTM().a;
+    });
+    assert(pixels >= 10, `at a width of ${width}, the labels of the map have ${pixels} pixels`);
+  }
+}
+
 async function useKeys(page) {
   const type = async (keys, target) => {
     await page.keyboard.type(keys);
@@ -112,6 +124,7 @@ async function refuseOne(page) {
     const views = { small: [...Object.values(VIEWS), ...others], large: ["cluster"], durable: ["durable", "dead?name=order"], agents: ["approvals"] };
     for (const view of views[part]) await inspect(page, view);
     if (part === "small") {
+      await readMap(page);
       await useKeys(page);
       await followEvents(page);
     } else if (part === "durable") {

@@ -81,3 +81,20 @@ fn the_pages_have_the_back_off_the_cost_and_a_chart_for_a_kind() {
     assert!(page("tree").contains("at most 100 ms, doubling to 10 s"));
     assert!(page("actors").contains("0.3 % of a core") && page("actors").contains("<polyline"));
 }
+
+#[test]
+fn workers_are_named_for_their_durable_kind_and_their_sum_only_if_all_share_it() {
+    let page = |names: &[&str]| {
+        let mut answer = Answer::parse(ANSWER).unwrap();
+        let data = &mut answer.data;
+        data.actors = vec![data.actors[0].clone(); names.len()];
+        for (actor, name) in data.actors.iter_mut().zip(names) {
+            (actor.name, actor.kind) = (format!("durable/{name}"), "Worker<Shard>".to_owned());
+        }
+        (data.kinds[0].kind, data.kinds[0].actors) = ("Worker<Shard>".to_owned(), 2);
+        html::page(&views::screen(&Request::get("actors"), &answer), 0)
+    };
+    assert_eq!(page(&["account@1", "account@2"]).matches("account (shards)").count(), 3);
+    assert_eq!(page(&["account@1", "order@2"]).matches("account (shards)").count(), 1);
+    assert_eq!(page(&["account@1"]).matches("account (shards)").count(), 1);
+}

@@ -9,10 +9,10 @@ mod tables;
 mod tree;
 mod why;
 
-use umbel_observe::schema::{Answer, Data, Finding, Request};
+use umbel_observe::schema::{Answer, Data, Finding, Member, Request};
 use umbel_observe::text::{count, number};
 
-use crate::screen::{Body, Cell, Chart, Row, Screen, Section, Tone, VIEWS, chart, text};
+use crate::screen::{Body, Cell, Chart, Row, Screen, Section, Tone, VIEWS, chart, soft, text};
 
 /// Returns the screen for an answer.
 pub(crate) fn screen(request: &Request, answer: &Answer) -> Screen {
@@ -108,13 +108,20 @@ fn sum(values: &mut dyn Iterator<Item = u64>) -> u64 {
     values.fold(0, u64::saturating_add)
 }
 
-/// Returns the number of members in each state.
+/// Returns the number of members in each state. The demo's coordinator runs no actors, and is counted apart.
 fn states(data: &Data) -> Vec<Cell> {
+    let coordinates = |member: &Member| member.allows.iter().any(|it| it == "kill");
+    let coordinator = data.members.iter().any(coordinates).then(|| soft("1 coordinator"));
     let of = |state| {
-        let members = data.members.iter().filter(|member| member.state == state).count();
+        let members =
+            data.members.iter().filter(|it| it.state == state && !coordinates(it)).count();
         (members > 0).then(|| Tone::of(state).text(&format!("{members} {state}")))
     };
-    ["up", "joining", "suspect", "down", "left"].into_iter().filter_map(of).collect()
+    ["up", "joining", "suspect", "down", "left"]
+        .into_iter()
+        .filter_map(of)
+        .chain(coordinator)
+        .collect()
 }
 
 fn totals(data: &Data) -> Vec<Cell> {

@@ -65,6 +65,15 @@ fn the_demo_survives_its_users_kill_and_pause_and_counts_right() {
 }
 
 #[test]
+fn the_demo_of_accounts_counts_three_nodes_and_names_their_durable_kind() {
+    let folder = TempDir::new().unwrap();
+    let mut terminal = Terminal::run("demo accounts --kill none", &folder);
+    terminal.press("", &["Your turn", "3 up", "1 coordinator", "account (shards)"]);
+    let shown = terminal.press("q", &["status 0"]);
+    assert!(!shown.contains(" 4 up") && !shown.contains("Worker<"), "{shown}");
+}
+
+#[test]
 fn when_a_deposit_appears_from_nowhere_both_screens_show_a_wrong_sum_and_the_demo_fails() {
     let folder = TempDir::new().unwrap();
     let mut terminal = Terminal::run("demo accounts --kill none", &folder);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use umbel_observe::schema::{Actor, Answer, Data, Link, Request};
+use umbel_observe::schema::{Actor, Answer, Data, Kind, Link, Request};
 use umbel_observe::text::{count, number, size, span};
 
 use super::{action, happenings, sum, titled};
@@ -95,7 +95,7 @@ fn all_actors(request: &Request, answer: &Answer) -> Screen {
     let age = figures.map(|it| it.counted_ms_ago).max().unwrap_or(0).saturating_add(1000);
     let mut kinds = data.kinds.iter().map(|it| Row {
         cells: vec![
-            text(&it.kind),
+            text(&common_kind(it, &data.actors)),
             figure(it.actors),
             chart(Chart::Rates(it.rates.clone())),
             figure(it.rate),
@@ -122,6 +122,27 @@ fn all_actors(request: &Request, answer: &Answer) -> Screen {
     }
 }
 
+/// Returns the type of an actor, or the durable kind for which Umbel runs it.
+fn kind_of(actor: &Actor) -> String {
+    let durable = actor.name.strip_prefix("durable/").and_then(|it| it.rsplit_once(['@', '/']));
+    match (durable, actor.kind.as_str()) {
+        (Some((kind, _)), "Worker<Shard>") => format!("{kind} (shards)"),
+        (Some((kind, "worker")), "Host") => format!("{kind} (engine)"),
+        _ => actor.kind.clone(),
+    }
+}
+
+/// Returns the label for the sums of a type. It is a durable kind only if all of the type's actors are listed with that.
+fn common_kind(sums: &Kind, listed: &[Actor]) -> String {
+    let kinds: Vec<_> = listed.iter().filter(|it| it.kind == sums.kind).map(kind_of).collect();
+    match kinds.first() {
+        Some(first) if kinds.len() as u64 == sums.actors && kinds.iter().all(|it| it == first) => {
+            first.clone()
+        }
+        _ => sums.kind.clone(),
+    }
+}
+
 pub(super) fn actors(data: &Data, max: usize) -> Section {
     let row = |it: &Actor| {
         let finding = data
@@ -145,7 +166,7 @@ pub(super) fn actors(data: &Data, max: usize) -> Section {
             vec![
                 text(&it.name),
                 text(&it.node),
-                soft(&it.kind),
+                soft(&kind_of(it)),
                 figure(it.waiting),
                 soft(&number(it.capacity)),
                 meter,
