@@ -3,7 +3,7 @@
 use crate::words::{links, target};
 use crate::{files, none, root};
 
-const CONTENTS: &str = "docs/README.md";
+const CONTENTS: &str = "docs/SUMMARY.md";
 
 /// The file that makes doctests of the pages.
 const DOCTESTS: &str = "examples/lib.rs";
@@ -44,12 +44,16 @@ fn every_page_is_in_the_contents_and_its_code_is_compiled() {
 }
 
 #[test]
-fn the_guide_of_the_chat_shows_the_code_of_the_example() {
+fn the_readme_and_the_guide_of_the_chat_show_the_code_that_is_tested() {
     let read = |file: &str| std::fs::read_to_string(root().join(file)).expect("the file is there");
-    let (guide, program) = (read(CHAT), read("examples/chat/src/lib.rs"));
-    let blocks = guide.split("```rust\n").skip(1).filter_map(|it| it.split("```").next());
-    let (_, code) = program.split_once("\n\n").expect("the file begins with a comment");
-    assert_eq!(blocks.collect::<Vec<_>>().join("\n"), code);
+    for (page, source) in
+        [(CHAT, "examples/chat/src/lib.rs"), ("README.md", "examples/tests/readme.rs")]
+    {
+        let (text, program) = (read(page).replace("```rust,no_run", "```rust"), read(source));
+        let blocks = text.split("```rust\n").skip(1).filter_map(|it| it.split("```").next());
+        let (_, code) = program.split_once("\n\n").expect("the file begins with a comment");
+        assert_eq!(blocks.collect::<Vec<_>>().join("\n"), code, "{page}");
+    }
 }
 
 #[test]
@@ -60,6 +64,6 @@ fn a_page_without_a_link_or_a_doctest_is_found() {
     };
     let (link, include) = ("[a](guides/a.md#part)", r#"include_str!("../docs/guides/a.md")"#);
     assert_eq!(found(link, include), [""; 0]);
-    assert_eq!(found("", include), ["docs/README.md has no link to docs/guides/a.md"]);
+    assert_eq!(found("", include), ["docs/SUMMARY.md has no link to docs/guides/a.md"]);
     assert_eq!(found(link, "").len(), 1);
 }
