@@ -1,5 +1,5 @@
 # `verify` never writes to the sources; `fix` does.
-.PHONY: verify fix test demo picture sim chaos hosts moves upgrade bench deny
+.PHONY: verify fix test demo book picture sim chaos hosts moves upgrade bench deny
 
 CARGO ?= cargo
 TARGET = $(or $(CARGO_TARGET_DIR),target)
@@ -20,6 +20,10 @@ test:
 
 demo:
 	$(CARGO) run -- demo
+
+# Needs mdBook 0.5 and Python 3.9. `.ci/long book` installs mdBook, and also checks the links.
+book:
+	PATH="$$PATH:$(abspath $(TARGET))/mdbook/bin" mdbook build docs --dest-dir "$(abspath $(TARGET))/book"
 
 # Renews the picture of the README. Needs Linux, chromium, npm, and the font Inter.
 picture:
