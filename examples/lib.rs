@@ -39,28 +39,16 @@ pub mod pages {
     pub mod coming_from_pekko {}
     #[doc = include_str!("../docs/guides/actors.md")]
     pub mod actors {}
-    #[doc = include_str!("../docs/guides/agents/audit.md")]
-    pub mod agents_audit {}
     #[doc = include_str!("../docs/guides/agents/conversations.md")]
     pub mod agents_conversations {}
-    #[doc = include_str!("../docs/guides/agents/crashes.md")]
-    pub mod agents_crashes {}
+    #[doc = include_str!("../docs/guides/agents/failures.md")]
+    pub mod agents_failures {}
     #[doc = include_str!("../docs/guides/agents/first-agent.md")]
     pub mod agents_first_agent {}
-    #[doc = include_str!("../docs/guides/agents/many-notes.md")]
-    pub mod agents_many_notes {}
     #[doc = include_str!("../docs/guides/agents/memory.md")]
     pub mod agents_memory {}
     #[doc = include_str!("../docs/guides/agents/models.md")]
     pub mod agents_models {}
-    #[doc = include_str!("../docs/guides/agents/modules.md")]
-    pub mod agents_modules {}
-    #[doc = include_str!("../docs/guides/agents/outages.md")]
-    pub mod agents_outages {}
-    #[doc = include_str!("../docs/guides/agents/tool-outages.md")]
-    pub mod agents_tool_outages {}
-    #[doc = include_str!("../docs/guides/agents/mcp.md")]
-    pub mod agents_mcp {}
     #[doc = include_str!("../docs/guides/agents/policies.md")]
     pub mod agents_policies {}
     #[doc = include_str!("../docs/guides/agents/sealing.md")]
@@ -70,59 +58,35 @@ pub mod pages {
     #[doc = include_str!("../docs/guides/agents/teams.md")]
     pub mod agents_teams {}
     #[cfg(target_os = "linux")]
-    #[doc = include_str!("../docs/guides/agents/tools-and-memory.md")]
-    pub mod agents_tools_and_memory {}
-    #[doc = include_str!("../docs/guides/agents/typed-answers.md")]
-    pub mod agents_typed_answers {}
+    #[doc = include_str!("../docs/guides/agents/tools.md")]
+    pub mod agents_tools {}
     #[doc = include_str!("../docs/guides/applications.md")]
     pub mod applications {}
     #[doc = include_str!("../docs/guides/changing-messages.md")]
     pub mod changing_messages {}
-    #[doc = include_str!("../docs/guides/children.md")]
-    pub mod children {}
-    #[doc = include_str!("../docs/guides/cluster-topics.md")]
-    pub mod cluster_topics {}
     #[doc = include_str!("../docs/guides/clusters.md")]
     pub mod clusters {}
     #[cfg(target_os = "linux")]
     #[doc = include_str!("../docs/guides/code.md")]
     pub mod code {}
-    #[doc = include_str!("../docs/guides/durable.md")]
-    pub mod durable {}
     #[doc = include_str!("../docs/guides/durable-changes.md")]
     pub mod durable_changes {}
-    #[doc = include_str!("../docs/guides/durable-clusters.md")]
-    pub mod durable_clusters {}
     #[doc = include_str!("../docs/guides/durable-events.md")]
     pub mod durable_events {}
-    #[doc = include_str!("../docs/guides/durable-jobs.md")]
-    pub mod durable_jobs {}
     #[doc = include_str!("../docs/guides/durable-messages.md")]
     pub mod durable_messages {}
-    #[doc = include_str!("../docs/guides/stored-events.md")]
-    pub mod stored_events {}
-    #[doc = include_str!("../docs/operations/one-durable-actor.md")]
-    pub mod one_durable_actor {}
+    #[doc = include_str!("../docs/guides/durable.md")]
+    pub mod durable {}
     #[doc = include_str!("../docs/guides/ending-actors.md")]
     pub mod ending_actors {}
-    #[doc = include_str!("../docs/guides/from-ractor.md")]
-    pub mod from_ractor {}
     #[doc = include_str!("../docs/guides/entities.md")]
     pub mod entities {}
-    #[doc = include_str!("../docs/guides/busy-and-idle-entities.md")]
-    pub mod busy_and_idle_entities {}
+    #[doc = include_str!("../docs/guides/feeds.md")]
+    pub mod feeds {}
+    #[doc = include_str!("../docs/guides/from-ractor.md")]
+    pub mod from_ractor {}
     #[doc = include_str!("../docs/guides/http-and-databases.md")]
     pub mod http_and_databases {}
-    #[doc = include_str!("../docs/guides/postgres.md")]
-    pub mod postgres {}
-    #[doc = include_str!("../docs/guides/http-routes.md")]
-    pub mod http_routes {}
-    #[doc = include_str!("../docs/guides/browsers.md")]
-    pub mod browsers {}
-    #[doc = include_str!("../docs/guides/streams.md")]
-    pub mod streams {}
-    #[doc = include_str!("../docs/guides/presence.md")]
-    pub mod presence {}
     #[doc = include_str!("../docs/guides/interfaces.md")]
     pub mod interfaces {}
     #[doc = include_str!("../docs/guides/mailboxes.md")]
@@ -133,46 +97,23 @@ pub mod pages {
     pub mod module_events {}
     #[doc = include_str!("../docs/guides/modules.md")]
     pub mod modules {}
-    #[doc = include_str!("../docs/guides/other-code.md")]
-    pub mod other_code {}
     #[doc = include_str!("../docs/guides/ownership.md")]
     pub mod ownership {}
+    #[doc = include_str!("../docs/guides/postgres.md")]
+    pub mod postgres {}
     #[cfg(target_os = "linux")]
     #[doc = include_str!("../docs/guides/sandboxes.md")]
     pub mod sandboxes {}
-    #[cfg(target_os = "linux")]
-    #[doc = include_str!("../docs/guides/sandbox-files.md")]
-    pub mod sandbox_files {}
-    #[cfg(target_os = "linux")]
-    #[doc = include_str!("../docs/guides/sandbox-jobs.md")]
-    pub mod sandbox_jobs {}
-    #[cfg(target_os = "linux")]
-    #[doc = include_str!("../docs/guides/sandbox-restarts.md")]
-    pub mod sandbox_restarts {}
     #[doc = include_str!("../docs/guides/services.md")]
     pub mod services {}
     #[doc = include_str!("../docs/guides/simulating-applications.md")]
     pub mod simulating_applications {}
-    #[doc = include_str!("../docs/guides/simulating-operations.md")]
-    pub mod simulating_operations {}
-    #[doc = include_str!("../docs/guides/services-under-load.md")]
-    pub mod services_under_load {}
-    #[doc = include_str!("../docs/guides/several-machines.md")]
-    pub mod several_machines {}
     #[doc = include_str!("../docs/guides/supervision.md")]
     pub mod supervision {}
     #[doc = include_str!("../docs/guides/topics.md")]
     pub mod topics {}
-    #[doc = include_str!("../docs/operations/agents.md")]
-    pub mod operating_agents {}
     #[doc = include_str!("../docs/operations/deploy.md")]
-    pub mod deploy {}
-    #[doc = include_str!("../docs/operations/monitoring.md")]
-    pub mod monitoring {}
-    #[doc = include_str!("../docs/operations/placement.md")]
-    pub mod placement {}
+    pub mod operations_deploy {}
     #[doc = include_str!("../docs/operations/sizing.md")]
-    pub mod sizing {}
-    #[doc = include_str!("../docs/reference/methods.md")]
-    pub mod methods {}
+    pub mod operations_sizing {}
 }
