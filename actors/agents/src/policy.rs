@@ -178,7 +178,8 @@ pub enum Condition {
         #[serde(default = "a_day", deserialize_with = "umbel_config::duration")]
         within: Duration,
     },
-    /// The tool must run in a sandbox of at least this tier: 1 process, 2 container, 3 virtual machine.
+    /// The tool must run in a sandbox of at least this tier: 1 process or container on `runc` or `crun`,
+    /// 2 container on gVisor, 3 virtual machine.
     Sandboxed(u8),
     /// A rate limit for all agents of the kind, on all nodes. [`Rules`] count all resources of a
     /// rule together. Other policies count each resource, unless they call [`Condition::grouped`].
