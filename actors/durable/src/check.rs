@@ -1,17 +1,18 @@
 //! The check that a new version of a program can read all stored data.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::durable::state::decode_state;
-use crate::json::{self, StateType};
+use crate::json::{self, StateType, Unknown};
 use crate::store::{Listing, StoreError};
 use crate::trace::untraced;
 
 const PAGE: usize = 1000;
 
-/// Maximum number of rows that a report describes.
+/// Maximum number of rows that a report describes, and of the fields that it names.
 const EXAMPLES_MAX: usize = 100;
 
 /// The result of [`Actors::check`].
@@ -29,6 +30,11 @@ pub struct Checked {
     /// The number of readable states in which a nested value has an unknown field or variant. A turn that
     /// changes such a value can fail. If this program has removed that part, raise [`Durable::FORMAT`].
     pub partly_known: u64,
+    /// The names of up to 100 stored fields of the state itself that this program does not read. If you have
+    /// renamed one, the new field reads as its default: keep the stored name with serde's `rename`.
+    ///
+    /// Fields under serde's `tag`, `untagged` and `flatten` are not listed.
+    pub unknown_fields: BTreeSet<String>,
 }
 
 impl<A: Durable> Actors<A> {
@@ -43,7 +49,10 @@ impl<A: Durable> Actors<A> {
         while let page @ [.., (last, _)] = &*store.states(A::KIND, after.as_deref(), PAGE).await? {
             for (key, state) in page {
                 checked.states += 1;
-                checked.add(key, "state", decode_state::<A>(state).err());
+                match decode_state::<A>(state) {
+                    Ok(decoded) => checked.add_fields(&decoded.unknown),
+                    Err(why) => checked.add(key, "state", Some(why)),
+                }
                 if state.format == A::FORMAT && StateType::of::<A>().is_partly_known(&state.json) {
                     checked.partly_known += 1;
                 }
@@ -66,6 +75,14 @@ impl<A: Durable> Actors<A> {
 }
 
 impl Checked {
+    fn add_fields(&mut self, unknown: &Unknown) {
+        for name in unknown.names() {
+            if self.unknown_fields.len() < EXAMPLES_MAX {
+                self.unknown_fields.insert(name.clone());
+            }
+        }
+    }
+
     fn add(&mut self, key: &Arc<str>, what: &str, why: Option<String>) {
         let Some(why) = why else { return };
         self.unreadable += 1;

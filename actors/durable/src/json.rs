@@ -337,6 +337,10 @@ impl<T: Send + 'static> Decoded<T> {
 }
 
 impl Unknown {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
     /// Adds the fields to an encoded state.
     pub(crate) fn add_to(&self, json: Arc<str>) -> Result<Arc<str>, String> {
         if self.0.is_empty() {

@@ -54,3 +54,12 @@ async fn a_higher_format_keeps_each_digit_of_wide_integers_and_drops_a_removed_f
         serde_json::to_string(&expected).unwrap()
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_check_names_a_renamed_field_unless_upgrade_converts_it() {
+    let bench = stored(r#"{"ids":[1,2],"signed":[],"float":0.5,"stage":{"type":"Open"}}"#).await;
+    let (_system, durables) = bench.start().await;
+    let checked = durables.actors::<Ledger>().check().await.unwrap();
+    assert_eq!((checked.states, checked.unreadable), (1, 0));
+    assert_eq!(Vec::from_iter(checked.unknown_fields), ["stage"]);
+}
