@@ -38,9 +38,11 @@ const MIGRATIONS: &[Migration] =
 /// Returns the encoding, and the source of a setting that the driver sends when it connects. PgBouncer
 /// drops that setting, so the source is `client` only if no pooler shares the connection.
 ///
-/// The third column is true if commits of different rows can refuse each other.
+/// The third column is true if commits of different rows can refuse each other. The fourth is true if commits
+/// do not wait for the synchronous standby that the server names.
 const PROBE: &str = "SELECT current_setting('server_encoding'), source,
-        current_setting('default_transaction_isolation') = 'serializable'
+        current_setting('default_transaction_isolation') = 'serializable',
+        current_setting('synchronous_commit') = 'local' AND current_setting('synchronous_standby_names') <> ''
     FROM pg_catalog.pg_settings WHERE name = 'extra_float_digits'";
 
 /// The settings of the functions in `postgres/1.sql`. They end with the request, also behind a pooler.
@@ -108,9 +110,17 @@ impl Postgres {
                 row.try_get::<String, _>(0)?,
                 row.try_get::<String, _>(1)?,
                 row.try_get::<bool, _>(2)?,
+                row.try_get::<bool, _>(3)?,
             ))
         });
-        let (encoding, source, is_serializable) = probe.await?;
+        let (encoding, source, is_serializable, skips_standby) = probe.await?;
+        if skips_standby {
+            tracing::warn!(
+                target: "umbel",
+                "`synchronous_commit` is `local`, so commits do not wait for the synchronous standby, and a \
+                 failover can lose answered calls; set it to `on`"
+            );
+        }
         // A key that the server cannot convert would fail each read that asks for it.
         if !matches!(&*encoding, "UTF8" | "SQL_ASCII") {
             return Err(OpenStoreError::Encoding(encoding));
