@@ -1,6 +1,7 @@
 //! Connections into a sandbox.
 
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -44,11 +45,21 @@ impl SandboxRef {
 
     /// Passes each connection of a listener on to a port of the sandbox, until the future is dropped.
     ///
-    /// A connection that the sandbox does not take is closed. The listener checks no token.
+    /// A connection that the sandbox does not take is closed. The listener checks no token, so
+    /// this logs a warning if it is bound to a public address or to all addresses.
     ///
     /// # Errors
     /// Returns an error if the listener fails, or at the first connection after the sandbox's end.
     pub async fn forward(&self, listener: TcpListener, port: u16) -> Result<(), SandboxError> {
+        if let Ok(address) = listener.local_addr()
+            && !is_private(address.ip())
+        {
+            tracing::warn!(
+                %address, port,
+                "each client that reaches this address reaches the sandbox without a token; bind the \
+                 listener to a loopback or private address"
+            );
+        }
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
@@ -128,3 +139,18 @@ impl AsyncWrite for Connection {
         self.poll_flush(context)
     }
 }
+
+/// Returns whether a listener's address is one that the internet does not route.
+fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(it) => {
+            // VPNs and the networks of pods use the shared range of RFC 6598.
+            let is_shared = matches!(it.octets(), [100, 64..=127, ..]);
+            it.is_loopback() || it.is_private() || it.is_link_local() || is_shared
+        }
+        IpAddr::V6(it) => it.is_loopback() || it.is_unique_local() || it.is_unicast_link_local(),
+    }
+}
+
+#[cfg(test)]
+mod tests;
