@@ -139,8 +139,8 @@ fn certificates(settings: &Settings) -> Option<CertificateFiles> {
     if revoked.symlink_metadata().is_ok() {
         return Some(files.revocation_lists(revoked));
     }
-    tracing::info!(target: "umbel", "{} does not exist, so this process will read no revocations", revoked.display());
-    Some(files)
+    tracing::info!(target: "umbel", "{} does not exist, so no certificate is revoked until it appears", revoked.display());
+    Some(files.later_revocation_lists(revoked))
 }
 
 /// Returns a node on a network in memory, which no other node has.

@@ -19,6 +19,8 @@ pub struct CertificateFiles {
     key: PathBuf,
     authorities: PathBuf,
     revoked: Option<PathBuf>,
+    /// True while the file `revoked` is skipped, because it has not appeared yet.
+    awaits_lists: bool,
     list_dates: ListDates,
     pub(crate) interval: Duration,
 }
@@ -35,6 +37,7 @@ impl CertificateFiles {
             key: key.into(),
             authorities: authorities.into(),
             revoked: None,
+            awaits_lists: false,
             list_dates: ListDates::default(),
             interval: Duration::from_secs(60),
         }
@@ -49,7 +52,23 @@ impl CertificateFiles {
     /// Sets the file with the revocation lists, which must then exist. Default: none, so a peer is
     /// accepted until its certificate expires.
     pub fn revocation_lists(self, file: impl Into<PathBuf>) -> Self {
-        Self { revoked: Some(file.into()), ..self }
+        Self { revoked: Some(file.into()), awaits_lists: false, ..self }
+    }
+
+    /// Sets a file with revocation lists that does not exist yet. A watch reads it once it appears.
+    /// From then on it must exist, so that its loss admits no revoked peer.
+    #[doc(hidden)]
+    pub fn later_revocation_lists(self, file: impl Into<PathBuf>) -> Self {
+        Self { revoked: Some(file.into()), awaits_lists: true, ..self }
+    }
+
+    /// Stops skipping the file with the revocation lists if it has appeared.
+    pub(crate) fn look_for_lists(&mut self) {
+        if self.awaits_lists
+            && self.revoked.as_ref().is_some_and(|it| it.symlink_metadata().is_ok())
+        {
+            self.awaits_lists = false;
+        }
     }
 
     /// Sets whether revocation lists expire. Default: [`ListDates::Ignored`].
@@ -76,7 +95,9 @@ impl CertificateFiles {
             credentials => credentials?,
         };
         let mut credentials = credentials.with_list_dates(self.list_dates);
-        if let Some(revoked) = &self.revoked {
+        if let Some(revoked) = &self.revoked
+            && !self.awaits_lists
+        {
             credentials = credentials.with_revocation_lists(revoked)?;
         }
         let (validity, now) = (credentials.validity(), WallClock.now().as_secs());

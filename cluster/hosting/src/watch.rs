@@ -101,11 +101,15 @@ impl CertificateWatch {
         }
     }
 
-    async fn rotate(&self) -> Result<bool, HostError> {
+    async fn rotate(&mut self) -> Result<bool, HostError> {
         // A volume that hangs must not hold a thread of the node.
-        let files = self.files.clone();
-        let loaded = spawn_blocking(move || files.load()).await;
-        let credentials = loaded.map_err(|_| HostError::Stopped)??;
+        let mut files = self.files.clone();
+        let loading = spawn_blocking(move || {
+            files.look_for_lists();
+            files.load().map(|credentials| (credentials, files))
+        });
+        let (credentials, files) = loading.await.map_err(|_| HostError::Stopped)??;
+        self.files = files;
         if self.node.credentials().is_some_and(|used| used == credentials) {
             return Ok(false);
         }

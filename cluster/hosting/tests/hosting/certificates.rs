@@ -83,3 +83,23 @@ fn a_volume_that_is_swapped_between_the_certificate_and_the_key_is_read_again() 
     drop(pipe);
     assert_eq!(reader.join().unwrap().unwrap(), new);
 }
+
+#[tokio::test]
+async fn a_revocation_list_that_appears_after_the_start_is_used_and_outlasts_its_file() {
+    let authority = authority();
+    let volume = Volume::new(&issue(&authority, "a"), "");
+    let file = volume.path("later.pem");
+    let files = volume.files().later_revocation_lists(&file);
+    let node = node().credentials(files.load().unwrap()).start().await.unwrap();
+    let mut watch = CertificateWatch::new(&node, files);
+    assert!(!watch.reread().await.changed.unwrap());
+
+    let serials: &[String] = &[];
+    fs::write(&file, authority.revocation_list(serials, &IssueOptions::new()).unwrap()).unwrap();
+    let with_list = volume.files().revocation_lists(&file).load().unwrap();
+    assert!(watch.reread().await.changed.unwrap());
+
+    fs::remove_file(&file).unwrap();
+    assert!(watch.reread().await.changed.is_err());
+    assert_eq!(node.credentials(), Some(with_list));
+}
