@@ -135,6 +135,10 @@ fn certificates(settings: &Settings) -> Option<CertificateFiles> {
         Some(node) => CertificateFiles::new(pem(node), pem(&format!("{node}-key")), pem("ca")),
         None => CertificateFiles::in_directory(&folder),
     };
+    let authority_key = pem("ca-key");
+    if authority_key.exists() {
+        tracing::warn!(target: "umbel", "{} lets its holder create any node of the cluster; move it off this node, which does not need it", authority_key.display());
+    }
     let revoked = pem("revoked");
     if revoked.symlink_metadata().is_ok() {
         return Some(files.revocation_lists(revoked));

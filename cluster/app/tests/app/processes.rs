@@ -243,3 +243,15 @@ async fn with_observe_allow_an_operator_can_make_only_the_named_changes() {
         process.status_after(Signal::KILL).await;
     }
 }
+
+#[tokio::test]
+async fn the_key_of_the_authority_among_the_certificates_is_reported() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    let file = "cluster = { certificates = '.', listen = '127.0.0.1:0', voters = ['a'] }";
+    std::fs::write(folder.path().join("shop.toml"), file).unwrap();
+    std::fs::write(folder.path().join("ca-key.pem"), "").unwrap();
+    let mut process = Process::start(folder.path(), "stuck", &[]);
+    process.prints("ca-key.pem lets its holder create any node").await;
+    process.status().await;
+}
