@@ -23,6 +23,9 @@ use crate::settings::{Deployment, Place, Settings};
 /// Pods that start together enter DNS one after the other, so it is asked often.
 const DNS_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The folder of a voter's journal, within the folder of its node.
+const VOTER_FOLDER: &str = "voter";
+
 /// The program's part in the configuration of its node.
 #[derive(Default)]
 pub(crate) struct NodePlan {
@@ -199,6 +202,25 @@ fn configured(mut node: NodeBuilder, observe: Option<Observe>, settings: &Settin
     cluster.roles.iter().fold(node.join(&cluster.join), NodeBuilder::role)
 }
 
+/// Warns if a single production process finds its file of SQLite, but not its epochs. Call it before either is opened.
+#[cfg(feature = "database")]
+pub(crate) fn warn_of_missing_epochs(process: &Process, settings: &Settings) {
+    let epochs = process.folder.join(VOTER_FOLDER);
+    if settings.deployment == Deployment::Alone
+        && let Some(database) = settings.database()
+        && let Some(file) = database.url.path()
+        && file.metadata().is_ok_and(|it| it.len() > 0)
+        && !epochs.exists()
+    {
+        tracing::warn!(
+            target: "umbel",
+            "{} exists without {}, so the epochs of entities and singletons start over; if your program has stored epochs, stop it and move that folder here too",
+            file.display(),
+            epochs.display(),
+        );
+    }
+}
+
 /// Starts the ownership: with voters if the deployment has some, and else with the log that `shared_log` adds.
 pub(crate) async fn start_ownership(
     process: &Process,
@@ -223,7 +245,7 @@ pub(crate) async fn start_ownership(
         return builder.voters(voters).start().await.map_err(AppError::start);
     }
     if !voters.is_empty() {
-        let disk = DirStorage::open(process.folder.join("voter")).await.map_err(|why| {
+        let disk = DirStorage::open(process.folder.join(VOTER_FOLDER)).await.map_err(|why| {
             AppError::Start(format!(
                 "each production process needs an `app.folder` of its own: {why}"
             ))

@@ -123,6 +123,8 @@ async fn assemble(
     process: &Process,
     closing: &Closing,
 ) -> Result<App, AppError> {
+    #[cfg(all(feature = "database", feature = "ownership"))]
+    crate::node::warn_of_missing_epochs(process, settings);
     #[cfg(feature = "database")]
     let data = crate::database::Data::open(settings, closing).await?;
     #[cfg(all(feature = "database", feature = "ownership"))]

@@ -255,3 +255,22 @@ async fn the_key_of_the_authority_among_the_certificates_is_reported() {
     process.prints("ca-key.pem lets its holder create any node").await;
     process.status().await;
 }
+
+#[tokio::test]
+async fn a_database_without_the_folder_of_its_epochs_is_reported() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    std::fs::write(folder.path().join("shop.toml"), "app.mode = 'production'").unwrap();
+    for is_lost in [false, false, true] {
+        if is_lost {
+            std::fs::remove_dir_all(folder.path().join("shop.data")).unwrap();
+        }
+        let mut process = Process::start(folder.path(), "loop", &[]);
+        let mut log = String::new();
+        while !log.contains("shop is ready") {
+            log += &process.prints("").await;
+        }
+        assert_eq!(log.contains("singletons start over"), is_lost, "{log}");
+        process.status_after(Signal::TERM).await;
+    }
+}
