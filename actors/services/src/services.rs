@@ -284,6 +284,10 @@ impl ServiceManager {
     fn configured<S: Service>(&self, mut host: ServiceHost<S>) -> Option<ServiceHost<S>> {
         let inner = &self.inner;
         if inner.options_of(host.name()).placement == Placement::Remote {
+            tracing::info!(
+                target: "umbel::service", service = %host.name(),
+                "the service is not started here, because its `placement` is `remote`; a node without that setting has to run it"
+            );
             return None;
         }
         if let Some(options) = inner.hosts.get(host.name()) {

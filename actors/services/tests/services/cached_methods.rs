@@ -14,7 +14,7 @@ fn configured(text: &str) -> ServiceManager {
     ServiceManager::builder(&system()).config(config).build()
 }
 
-async fn log_of(work: impl Future<Output = ()>) -> String {
+pub(crate) async fn log_of(work: impl Future<Output = ()>) -> String {
     // With a single subscriber, the thread of another test could disable an event for all threads.
     let _second = Dispatch::new(NoSubscriber::new());
     let file = tempfile::NamedTempFile::new().unwrap();
