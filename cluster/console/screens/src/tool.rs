@@ -323,6 +323,9 @@ impl Session {
 
     async fn confirmation(&self, prompt: &dyn Fn(&str) -> String) -> Result<String, Stop> {
         let name = clean(&self.request.name);
+        if self.request.change == "remove_voter" {
+            self.warn_of_fewer_voters().await;
+        }
         if !io::stdin().is_terminal() {
             return Err(Stop::usage(format!(
                 "nothing was changed; confirm with --yes {}",
@@ -334,6 +337,21 @@ impl Session {
         let mut line = String::new();
         io::stdin().read_line(&mut line)?;
         Ok(line.trim().to_owned())
+    }
+
+    /// Warns if the removal of a voter would take a second vote away, to keep their number odd.
+    async fn warn_of_fewer_voters(&self) {
+        let Ok(answer) = self.client.ask(&Request::get("voters")).await else { return };
+        let nodes = &answer.data.voters;
+        let voters = nodes.iter().filter(|it| it.votes()).count();
+        let is_voter = nodes.iter().any(|it| it.votes() && it.node == self.request.name);
+        let has_spare = nodes.iter().any(|it| it.role == "spare" && it.health == "healthy");
+        if is_voter && !has_spare && matches!(voters, 3 | 5) {
+            warn(&format!(
+                "without a healthy spare, only {} of the {voters} voters will remain; start a spare first",
+                voters - 2
+            ));
+        }
     }
 
     async fn watch(mut self) -> Result<(), Stop> {

@@ -140,6 +140,8 @@ fn voters_are_listed_and_changed_through_their_leader() {
         voters.sort();
         format!("{voters:?}")
     });
+    cluster.until("voters remove d", &["2: ", "only 1 of the 3 voters will remain"]);
+    assert!(!cluster.umbel("voters remove c").contains("will remain"));
     cluster.until("voters admit c --yes c", &["0: c can become a voter again."]);
     cluster.until("voters remove d --yes d", &["0: d no longer votes."]);
     cluster.until("voters --json", &[r#"{"node":"d","role":"removed""#, r#""log_bytes":"#]);
