@@ -179,6 +179,19 @@ groups:
         expr: max by (job) (umbel_attention{rule="second_quorum"}) > 0
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.job }} has two quorums, so owned actors can run twice", command: umbel why second_quorum }
+      - alert: UmbelLogWentBack
+        expr: max by (job) (umbel_attention{rule="log_went_back"}) > 0
+        labels: { severity: critical }
+        annotations: { summary: "The shared log of {{ $labels.job }} has lost commands", command: umbel why log_went_back }
+      - alert: UmbelOtherDatabase
+        expr: max by (job) (umbel_attention{rule="other_database"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "A node of {{ $labels.job }} has another database than the rest", command: umbel why other_database }
+      - alert: UmbelOldFormat
+        expr: max by (job) (umbel_attention{rule="old_format"}) > 0
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} refuses a node that lacks the format of its ownership table", command: umbel why old_format }
       - alert: UmbelVoterMissing
         expr: max by (job) (umbel_attention{rule="voter_missing"}) > 0
         for: 10m
@@ -238,3 +251,10 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} keeps evicting entities", command: umbel why entities_evicted }
+  - name: umbel-agents
+    rules:
+      - alert: UmbelAgents
+        expr: max by (job) (umbel_attention{rule="agents"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "The agents of {{ $labels.job }} have a problem", command: umbel why agents }
