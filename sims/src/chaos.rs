@@ -52,22 +52,22 @@ pub const HELP: &str = "\
 What happens:
   Each node is a process of its own, linked with the others over TCP and mutual TLS on loopback, with
   certificates that are made for this run. Their connections pass through proxies. Processes are killed,
-  stopped and told to leave; connections are cut, held, delayed, swallowed and reset, and new ones never
-  answered. Every 20 to 30 seconds all of it pauses, and all must be well in time: all nodes agree on
-  members, links, registry and topics, and each is answered by every player on every node. What they see
-  and do is judged all along by the invariants of the simulation.
+  stopped and asked to leave; connections are cut, held, delayed, swallowed and reset, and new ones never
+  answered. Every 20 to 30 seconds the faults pause, and the cluster must recover in time: all nodes agree
+  on members, links, registry and topics, and each is answered by every player on every node. The
+  invariants of the simulation are checked throughout the run.
 
-  The same seed draws the same faults at the same times, and the machine does with them what it does:
-  this cannot be replayed.
+  The same seed draws the same faults at the same times, but their effects depend on the machine, so
+  a run cannot be replayed.
 
 What --json prints, as one object:
   scenario, seed, ok, nodes, seconds   as they were
   faults                               how many of each kind
-  recoveries_seconds                   for each pause, how long it took until all was well
+  recoveries_seconds                   for each pause, how long the cluster took to recover
   processes, connections, records      how many there were
   sent, received, heard                messages, and publications by subscribers
   asked, answered, wrong, failed       questions, those that failed by reason
-  renewed, restarted                   nodes that went on as another life; restarts by supervisors
+  renewed, restarted                   nodes that began a new incarnation; restarts by supervisors
   owned                                with --owned, the events of owned actors that were judged
   violations                           what did not hold; the run ends with the first
 

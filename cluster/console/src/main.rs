@@ -108,7 +108,7 @@ Examples:
   umbel voters                              the voters and spares, their health and their disks
   umbel voters lead b                       before the leader's machine is taken down
   umbel voters replace c d                  the machine of c will not return, and d is a spare
-  umbel voters recover /var/lib/shop        only this disk is left, and all voters are stopped
+  umbel voters recover /var/lib/shop/voter  only this disk is left, and all voters are stopped
 
 The leader of the voters makes each change, if its program allows `Permission::Voters`. A recovery needs
 no running node, and refuses a directory that one uses.";
@@ -173,7 +173,7 @@ enum Command {
     /// List the calls of agents that wait for a person; grant or refuse one
     #[command(after_help = APPROVALS_HELP)]
     Approvals(umbel_screens::ApprovalTool),
-    /// Run one node until it is told to end
+    /// Run one node until Ctrl-C or SIGTERM
     #[command(override_usage = NODE_USAGE, after_help = NODE_HELP)]
     Node(node::NodeArgs),
     /// Make an authority and certificates for a cluster of one's own

@@ -297,7 +297,7 @@ impl Run {
     }
 
     async fn begin_recovery(&mut self) -> Result<(), ProcessError> {
-        self.screen.say(self.now, "the faults are over, and all must be well")?;
+        self.screen.say(self.now, "the faults are over, and the cluster must recover")?;
         self.proxies.mend();
         for machine in &mut self.machines {
             machine.heal(self.now);

@@ -10,7 +10,7 @@ use crate::command::pool::caught;
 use crate::command::{Ending, Trouble};
 
 pub(crate) const HELP: &str = "\
-It is run twice: where the two runs differ, that is told, and at which event they part.
+The seed is run twice. If the runs differ, the first event that differs is reported.
 
 Examples:
   umbel-sim replay 4197 --trace | less

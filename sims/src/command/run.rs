@@ -15,9 +15,9 @@ use crate::command::time::{self, now};
 use crate::command::{Ending, Trouble};
 
 pub(crate) const HELP: &str = "\
-Of each scenario the first seed of fifty is run twice, and the two runs must be the same.
-The first three seeds that fail are told with the fewest faults that it takes, what happened last, and
-the line that replays them; of the others one line each. Failures go to standard error.
+In each scenario, the first of every fifty seeds is run twice, and the two runs must be the same.
+The first three failures are reported with the fewest faults that cause them, their last events, and
+the command that replays them. The others get one line each. Failures go to standard error.
 
 What --json prints, an object a line, in the order of the seeds:
   scenario, seed, ok      what was run, and whether all held
