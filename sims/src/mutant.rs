@@ -191,7 +191,7 @@ pub enum Mutant {
     OutlastsLoan,
     /// All reminders that are due run before other mail.
     RemindersFirst,
-    /// A tick that has failed for good leaves no dead letter.
+    /// A tick that has failed for good leaves no dead letter, and a refused one no reason.
     DropsTicks,
     /// An ask waits for all mail that its holder has read.
     MailFirst,

@@ -194,7 +194,8 @@ impl<A: Durable> Turn<A> {
     }
 
     /// Undoes the turn, but still gives the handler's answer to the caller. A stored message has no
-    /// caller, and becomes a dead letter with this reason at once.
+    /// caller, and becomes a dead letter with this reason at once. A periodic reminder only goes on with its
+    /// next tick, unless its kind [catches up](crate::Options::catch_up).
     ///
     /// A method of `#[umbel::actor(durable)]` does this when it returns an `Err` that is final. A
     /// [`Failure`] is not, nor is a transient or unexpected failure of a service.

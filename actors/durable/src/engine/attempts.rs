@@ -61,6 +61,23 @@ impl Engine {
         self.replace(done, Mail { due, sent: mail.due_at(), error, ..mail.clone() });
     }
 
+    /// Replaces a refused tick by the next one, which keeps the reason. Other refused mail becomes a dead letter,
+    /// as does the tick of a kind that catches up.
+    pub(super) fn refuse_mail(&self, done: &mut Done, mail: &Mail, why: &str) {
+        let tick = self.following_tick(mail).filter(|it| it.mail.due != NEVER);
+        let Some(mut tick) = tick.filter(|_| !self.profile.options.catch_up) else {
+            return self.give_up(done, mail, why);
+        };
+        let refused = Mail { due: tick.mail.due, ..failed(mail, why) };
+        if !self.omits(Safeguard::KeepsTicks) {
+            // With the prefix, the text of a handler cannot count as a postponement.
+            let why = refused.error.as_deref().unwrap_or_default();
+            tick.mail.error = Some(format!("the previous tick was refused: {why}").into());
+        }
+        done.effects.mail.push(tick);
+        (done.is_handled, done.failure) = (false, Some(Box::new(refused)));
+    }
+
     /// Makes mail a dead letter. The next tick of a periodic reminder takes over its name.
     pub(super) fn give_up(&self, done: &mut Done, mail: &Mail, why: &str) {
         let mut dead = Mail { due: NEVER, ..failed(mail, why) };

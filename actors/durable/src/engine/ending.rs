@@ -101,7 +101,7 @@ impl Engine {
             }
             (Ending::Refused { why, .. }, Job::Mail(it)) => {
                 let mail = it.mail.clone();
-                self.give_up(&mut done, &mail, &why);
+                self.refuse_mail(&mut done, &mail, &why);
             }
             (Ending::Postponed(delay), job) => {
                 let mail = job.letter().expect("only mail is postponed").mail.clone();

@@ -27,6 +27,7 @@ pub(crate) enum Step {
     /// Asks for a retry after this time, in so many runs of the message.
     Postpone(Duration, usize),
     Panic,
+    Refuse,
     Send(String, Vec<Step>),
     After(String, Duration, Vec<Step>),
     /// Sets a reminder for this time after the turn was due.
@@ -86,6 +87,7 @@ impl<const PURE: bool> Durable for Script<PURE> {
                         return Err(Failure::retry_after(delay));
                     }
                 }
+                Step::Refuse => turn.refuse("nothing to do"),
                 Step::Panic => panic!("it was told to"),
                 Step::Send(to, steps) => turn.send(Letter::to::<Self>(&to, &steps)),
                 Step::After(name, delay, steps) => {

@@ -210,3 +210,20 @@ async fn a_message_that_a_tick_has_passed_does_not_fire_that_tick_again() {
         check::<false>(Bench::new(), is_away).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_tick_is_a_dead_letter_only_in_a_kind_that_catches_up() {
+    let cases =
+        [(Options::new(), 0), (Options::new().in_order(), 0), (Options::new().catch_up(), 3)];
+    for (options, dead) in cases {
+        let stage = Stage::<false>::on(&Bench::new(), options).await;
+        stage.play("a", [Every("x".into(), 10 * SECOND, vec![push("tick"), Step::Refuse])]).await;
+        sleep(35 * SECOND).await;
+        let seen: Vec<_> =
+            stage.runs("a").iter().map(|it| (it.due.as_secs(), it.attempt)).collect();
+        assert_eq!(seen[1..], [(10, 1), (20, 1), (30, 1)]);
+        assert_eq!(stage.actors.dead(None).await.unwrap().len(), dead);
+        stage.actors.tell("a", vec![push("later")]).await.unwrap();
+        until(|| stage.texts("a") == ["later"]).await;
+    }
+}

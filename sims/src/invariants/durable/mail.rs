@@ -90,7 +90,11 @@ impl Ledger {
     pub(super) fn check_sequel(&mut self, turn: &Turn, now: i64, catches_up: bool) {
         let Cause::Mail(mail) = &turn.cause else { return };
         let (message, mut posted) = (&mail.message, turn.mail.iter().map(|it| &it.mail));
-        if !turn.is_handled && !posted.clone().any(|it| it.id == mail.id) {
+        let follows_refusal = |it: &Mail| {
+            let error = it.error.as_deref().unwrap_or_default();
+            !catches_up && it.repeat.is_some() && error.starts_with("the previous tick was refused")
+        };
+        if !turn.is_handled && !posted.clone().any(|it| it.id == mail.id || follows_refusal(it)) {
             let invariant = if mail.repeat.is_some() { "ticks-kept" } else { MAIL_ONCE };
             let what = format_args!("drops {message} after a failed attempt");
             self.verdicts.report(invariant, &turn.actor, what);
