@@ -275,6 +275,7 @@ impl Shell {
         if let (Some(found), false) = (member.unresponsive, matches!(exit, ChildExit::Failed(_))) {
             exit = ChildExit::Unresponsive(found.within);
         }
+        member.stopped_normally = by_itself && !exit.is_abnormal();
         if by_itself && exit.is_abnormal() {
             member.last_failure = Some(exit.to_string());
             let name = &member.spec.name;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::sleep;
 use umbel::System;
+use umbel::actors::Supervisor;
 use umbel::durable::{Durables, MemoryStore};
 
 use crate::nodes::{SECOND, nodes};
@@ -155,4 +156,24 @@ async fn a_durable_method_that_changes_its_state_through_a_shared_reference_is_l
         assert_eq!(log.warnings().len(), people as usize);
     }
     assert!(log.warnings()[0].contains("take `&mut self`"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_supervisor_that_gives_up_suggests_expendable_only_after_a_normal_stop() {
+    for stops in [false, true] {
+        let (log, _logging) = Log::start();
+        let system = System::new("test");
+        let tree = Supervisor::dynamic("tree").intensity(0, SECOND);
+        let tree = system.supervise(tree).await.unwrap();
+        let spec = system.supervised("door", || Door);
+        let door = spec.handle().clone();
+        tree.start_child(spec).await.unwrap();
+        if stops {
+            door.stop();
+        } else {
+            DoorRef::of(door).slam().tell().await.unwrap();
+        }
+        sleep(SECOND).await;
+        assert_eq!(log.warnings().iter().any(|it| it.contains("`expendable`")), stops);
+    }
 }

@@ -150,6 +150,7 @@ impl Shell {
     pub(super) fn record_failed_start(&mut self, child: ChildId, error: Contained<SpawnErr>) {
         let member = self.members.get_mut(&child).expect("a starting child is a known child");
         let reason = chain(&*error);
+        member.stopped_normally = false;
         member.last_failure = Some(format!("did not start: {reason}"));
         let name = member.spec.name.clone();
         tracing::warn!(supervisor = %self.ancestors.path, child = %name, "child did not start: {reason}");
@@ -164,6 +165,13 @@ impl Shell {
             let name = &member.spec.name;
             tracing::error!(supervisor = %self.ancestors.path, child = %name, "child was restarted too often, and is removed");
             return;
+        }
+        if member.stopped_normally {
+            let name = &member.spec.name;
+            tracing::warn!(
+                supervisor = %self.ancestors.path, child = %name,
+                "a normal stop has exceeded the restart limit; if this child may stop, declare it as `expendable`"
+            );
         }
         let gave_up = GaveUp {
             supervisor: self.name.clone(),

@@ -16,6 +16,8 @@ pub(super) struct Member {
     pub(super) operation: Option<Operation>,
     pub(super) starts: u64,
     pub(super) last_failure: Option<String>,
+    /// True if the last incarnation stopped normally, and no start has failed since.
+    pub(super) stopped_normally: bool,
     pub(super) probing: Option<AbortOnDrop>,
     /// Set if the current incarnation did not answer a probe in time.
     pub(super) unresponsive: Option<Unresponsive>,
@@ -37,6 +39,7 @@ impl Member {
             operation: None,
             starts: 0,
             last_failure: None,
+            stopped_normally: false,
             probing: None,
             unresponsive: None,
         }
