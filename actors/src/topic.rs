@@ -96,7 +96,7 @@ pub enum Overflow {
     ///
     /// Messages that arrive from another node are not dropped. Those that exceed the queue's capacity
     /// hold credit of their link until they are read. This slows down everything that the
-    /// publisher's node sends here.
+    /// publisher's node sends here. After ten seconds, one warning in the log names the topic.
     ///
     /// To keep a stalled subscriber from blocking a link for ever, it is disconnected if it reads
     /// nothing for two seconds while it holds credit. It gets the messages in its queue and then
@@ -144,7 +144,7 @@ impl<T: Clone + Send + 'static> Topic<T> {
     /// Subscribes with a queue of `capacity` messages, at least one.
     #[must_use]
     pub fn subscribe_with(&self, capacity: usize, overflow: Overflow) -> Subscription<T> {
-        let queue = Queue::new(capacity, overflow);
+        let queue = Queue::new(self.shared.name.clone(), capacity, overflow);
         let guard = self.add_subscriber(Receiver::Queue(queue.clone()));
         Subscription { queue, _guard: guard }
     }

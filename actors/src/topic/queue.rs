@@ -21,8 +21,12 @@ use crate::mailbox::envelope::Charge;
 /// link survive the stall.
 pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
 
+/// The number of checks in a row at which a subscriber holds credit before it is logged as slow.
+const SLOW_CHECKS: u64 = 5;
+
 /// The unread messages of one subscriber, and its overflow policy.
 pub(super) struct Queue<T> {
+    topic: Arc<str>,
     state: Mutex<State<T>>,
     arrived: AtomicWaker,
     pub(super) lost: Arc<LossCount>,
@@ -41,6 +45,8 @@ struct State<T> {
     charged: usize,
     /// True while a task checks whether the subscriber has stalled.
     is_watched: bool,
+    /// True once the subscriber was logged as slow.
+    is_logged: bool,
     /// The time at which a publisher first found the queue full since the last read.
     full_since: Option<Instant>,
 }
@@ -76,15 +82,17 @@ pub(super) enum Pushed<T> {
 }
 
 impl<T> Queue<T> {
-    pub(super) fn new(capacity: usize, overflow: Overflow) -> Arc<Self> {
+    pub(super) fn new(topic: Arc<str>, capacity: usize, overflow: Overflow) -> Arc<Self> {
         let capacity = capacity.clamp(1, Semaphore::MAX_PERMITS);
         Arc::new(Self {
+            topic,
             state: Mutex::new(State {
                 messages: VecDeque::new(),
                 closed: false,
                 read: 0,
                 charged: 0,
                 is_watched: false,
+                is_logged: false,
                 full_since: None,
             }),
             arrived: AtomicWaker::new(),
@@ -241,7 +249,7 @@ impl<T: Send + 'static> Queue<T> {
     }
 
     async fn end_if_stalled(queue: Weak<Self>, mut read: u64) {
-        loop {
+        for checks in 1_u64.. {
             sleep(STALLED_AFTER).await;
             let Some(queue) = queue.upgrade() else { return };
             let mut state = queue.state.lock();
@@ -254,6 +262,15 @@ impl<T: Send + 'static> Queue<T> {
                 return queue.close();
             }
             read = state.read;
+            let logs = checks == SLOW_CHECKS && !std::mem::replace(&mut state.is_logged, true);
+            drop(state);
+            if logs {
+                tracing::warn!(
+                    target: "umbel", topic = &*queue.topic,
+                    "a slow subscriber with `Overflow::Wait` holds credit of a link, which can delay all \
+                     messages from the publisher's node; if the link has other work, choose another policy"
+                );
+            }
         }
     }
 }

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::sleep;
 use umbel::System;
-use umbel::actors::Supervisor;
+use umbel::actors::wire::{Charge, Credit};
+use umbel::actors::{Overflow, Supervisor, Topic};
 use umbel::durable::{Durables, MemoryStore};
 
 use crate::nodes::{SECOND, nodes};
@@ -176,4 +177,29 @@ async fn a_supervisor_that_gives_up_suggests_expendable_only_after_a_normal_stop
         sleep(SECOND).await;
         assert_eq!(log.warnings().iter().any(|it| it.contains("`expendable`")), stops);
     }
+}
+
+struct Link;
+
+impl Credit for Link {
+    fn release(&self, _bytes: u32) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_that_holds_credit_of_a_link_for_long_is_logged_once() {
+    let (log, _logging) = Log::start();
+    let topic = Topic::<u32>::new("news");
+    let mut slow = topic.subscribe_with(1, Overflow::Wait);
+    for (burst, warnings) in [(5, 0), (20, 1), (20, 1)] {
+        for number in 0..burst {
+            topic.publish_charged(number, Charge::new(Arc::new(Link), 1));
+        }
+        for number in 0..burst {
+            sleep(SECOND).await;
+            assert_eq!(slow.recv().await, Some(number));
+        }
+        sleep(5 * SECOND).await;
+        assert_eq!(log.warnings().len(), warnings);
+    }
+    assert!(log.warnings()[0].contains(r#"topic="news""#));
 }
