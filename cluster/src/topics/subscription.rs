@@ -138,6 +138,7 @@ impl<T> Stream for ClusterSubscription<T> {
 }
 
 /// Forwards a topic's messages to an actor's mailbox. Dropping it unsubscribes.
+#[must_use = "dropping the handle ends the subscription"]
 pub struct ClusterForwarding {
     pub(super) forwarding: Forwarding,
     pub(super) interest: InterestGuard,
