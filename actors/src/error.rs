@@ -174,6 +174,9 @@ pub enum AskError {
     AnswerUnencodable(String),
     /// Too many asks are waiting for an answer over this link, or the actor's mailbox is full and the
     /// actor waits for room in the caller's. The request was not sent.
+    ///
+    /// The tell of a method also fails with this error if it finds no room: `try_tell` at once, and
+    /// `tell` at the end of its `within`. For an entity, the latter fails with [`AskError::NoRoom`].
     #[error("the actor or the link to it is overloaded; the request was not handled")]
     Overloaded,
     /// The actor answered, but the link had no room for the answer, because the caller's node reads

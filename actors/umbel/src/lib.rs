@@ -243,6 +243,7 @@ pub use umbel_actors::live;
 /// | `remote` | calls and handles cross nodes; arguments, answers and errors need serde's traits | `cluster`, to use nodes |
 /// | `entity(key = K)` | the type is an entity; implies `remote`, and also takes `resources = R` | `ownership` |
 /// | `durable` | the state is in a database, and each call is one commit; a method may take `&mut Turn<Self>` | `durable` |
+/// | `event = E` | with `durable`: each recorded event must decode as an `E`, and the handle gains `events` | `durable` |
 /// | `service` | the methods are those of a service | `services` |
 /// | `tools` | agents can call the methods, and read their documentation; implies `service` | `agents` |
 /// | `name = "Account"` | sets the name for other nodes and logs | |
@@ -288,7 +289,7 @@ pub use umbel_actors::live;
 /// }
 /// ```
 ///
-/// The page `docs/reference/methods.md` in the repository has all rules.
+/// The page `docs/reference/methods.md` in the repository has further rules, and compares the targets of a handle.
 ///
 /// # In short
 pub use umbel_derive::actor;
