@@ -23,6 +23,8 @@ impl Agents {
     ///
     /// `POST /v1/chat/completions` and `GET /v1/models` offer each kind as a model to chat programs.
     pub fn routes(&self, bearer: Bearer) -> Router {
+        self.0.bearers.lock().conversations = Some(bearer.clone());
+        self.compare_tokens();
         Router::new()
             .route("/agents/{kind}/{key}", post(talk).get(read).delete(forget))
             .with_state(self.clone())
@@ -32,11 +34,27 @@ impl Agents {
 
     /// Returns `GET` and `POST` on `/approvals`. Give them a token of their own: its holder can name any approver.
     pub fn approval_routes(&self, bearer: Bearer) -> Router {
+        self.0.bearers.lock().approvals = Some(bearer.clone());
+        self.compare_tokens();
         let list = async |State(agents): State<Self>| Json(agents.approvals());
         Router::new()
             .route("/approvals", get(list).post(decide))
             .route_layer(bearer)
             .with_state(self.clone())
+    }
+
+    /// Logs a warning if one token opens both conversations and approvals.
+    fn compare_tokens(&self) {
+        let bearers = self.0.bearers.lock();
+        if let (Some(conversations), Some(approvals)) = (&bearers.conversations, &bearers.approvals)
+            && conversations.has_same_token(approvals)
+        {
+            tracing::warn!(
+                target: "umbel::agent",
+                "`routes` and `approval_routes` have the same token, so a client can approve its own \
+                 calls; give the approvals another one"
+            );
+        }
     }
 
     /// Returns whether this node should get requests, in the form for `/readyz`.

@@ -43,7 +43,17 @@ pub(crate) struct Runtime {
     pub(crate) active: Mutex<BTreeMap<Arc<str>, Active>>,
     /// The warning that the store ignores grants.
     pub(crate) unfenced_warning: Arc<Once>,
+    #[cfg(feature = "http")]
+    pub(crate) bearers: Mutex<Bearers>,
     pub(crate) start: Start,
+}
+
+/// The latest token of each group of HTTP routes.
+#[cfg(feature = "http")]
+#[derive(Default)]
+pub(crate) struct Bearers {
+    pub(crate) conversations: Option<umbel_http::Bearer>,
+    pub(crate) approvals: Option<umbel_http::Bearer>,
 }
 
 /// An agent that has an actor. Only the drop of that actor removes it, so no agent ever has two.

@@ -102,6 +102,8 @@ impl AgentsBuilder {
                 tree: OnceLock::new(),
                 topics: setup.bus.topics.keys().cloned().collect(),
                 setup: Mutex::new(setup),
+                #[cfg(feature = "http")]
+                bearers: Mutex::default(),
                 store,
                 is_relayed: router.is_some() && module.is_some(),
                 router,

@@ -343,3 +343,21 @@ async fn a_store_that_ignores_grants_and_a_doubtful_label_are_each_logged_once()
     }
     assert_eq!(["is not fenced", "Private", "untrsuted"].map(count), [1; 3]);
 }
+
+#[tokio::test]
+async fn one_token_for_conversations_and_approvals_logs_a_warning() {
+    if std::env::var_os("TEST_CHILD").is_none() {
+        return assert!(child("".as_ref()).status().await.unwrap().success());
+    }
+    let place = Place::new().await;
+    let log = Arc::new(std::fs::File::create(place.path("log")).unwrap());
+    tracing_subscriber::fmt().with_writer(log).init();
+    let count = |text| std::fs::read_to_string(place.path("log")).unwrap().matches(text).count();
+    let (agents, _) = start(place.builder(obedient()), desk()).await;
+    let bearer = |token: &str| Bearer::new(token.into()).unwrap();
+    drop(agents.routes(bearer("sesame")).merge(agents.approval_routes(bearer("boss"))));
+    assert_eq!(count("the same token"), 0);
+    drop(agents.approval_routes(bearer("sesame")));
+    drop(agents.routes(bearer("sesame")));
+    assert_eq!(["the same token", "sesame"].map(count), [2, 0]);
+}

@@ -61,6 +61,13 @@ impl Bearer {
         Ok(Self { token })
     }
 
+    /// Returns whether both layers accept the same token.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_same_token(&self, other: &Self) -> bool {
+        self.token.is(other.token.expose().as_bytes())
+    }
+
     /// Returns the response for a request without the token, or `None` if the request has it.
     fn refusal(&self, headers: &HeaderMap) -> Option<Response> {
         let mut shown = headers.get_all(AUTHORIZATION).iter();
