@@ -2,6 +2,7 @@
 //!
 //! A row is only an address to dial. The handshake decides whether the peer belongs to the cluster.
 
+use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,10 +40,10 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// A source of seeds that also renews this node's row. It waits for [`Members::enter`], because the node starts before
 /// the database is open.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Members(Arc<SetOnce<Member>>);
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 struct Member {
     database: Database,
     address: String,
@@ -57,7 +58,15 @@ impl Members {
         database: &Database,
         closing: &Closing,
     ) -> Result<(), AppError> {
-        database.migrate("umbel-members", MIGRATIONS).await.map_err(AppError::start)?;
+        let migrated =
+            database.migrate("umbel-members", MIGRATIONS).await.map_err(AppError::start)?;
+        if migrated.ran.contains(&1) {
+            tracing::warn!(
+                target: "umbel",
+                "this is the first node that looks for its cluster in this database; if the cluster \
+                 runs already, stop this node and check its database URL"
+            );
+        }
         let member = Member {
             database: database.clone(),
             address: node.address().unwrap_or_default(),
@@ -71,6 +80,13 @@ impl Members {
             Ok(())
         });
         Ok(())
+    }
+}
+
+/// The log names a failing source of seeds in this form.
+impl fmt::Debug for Members {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the table umbel_member")
     }
 }
 

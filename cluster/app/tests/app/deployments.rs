@@ -76,7 +76,7 @@ async fn end(app: &App) {
 }
 
 /// Issues a certificate, and returns the settings that use it.
-fn certified(folder: &Path, node: &str) -> String {
+pub(crate) fn certified(folder: &Path, node: &str) -> String {
     let authority = Authority::load_or_create(folder.join("ca"), "shop".parse().unwrap()).unwrap();
     let issued = authority.issue(&node.parse().unwrap(), &IssueOptions::new()).unwrap();
     issued.save(folder.join(node), umbel::cluster::Overwrite::Refuse).unwrap();

@@ -16,6 +16,8 @@ use umbel::http::axum::{Router, routing::get};
 use umbel::modules::{Failure, Module, ModuleContext, RuntimeOptions};
 use umbel_testkit::receiver::Receiver;
 
+use crate::deployments::certified;
+
 const LONG: Duration = Duration::from_secs(90);
 
 const PROGRAM: &str = "TEST_APP_PROGRAM";
@@ -265,12 +267,31 @@ async fn a_database_without_the_folder_of_its_epochs_is_reported() {
         if is_lost {
             std::fs::remove_dir_all(folder.path().join("shop.data")).unwrap();
         }
-        let mut process = Process::start(folder.path(), "loop", &[]);
-        let mut log = String::new();
-        while !log.contains("shop is ready") {
-            log += &process.prints("").await;
-        }
+        let log = log_of_start(folder.path()).await;
         assert_eq!(log.contains("singletons start over"), is_lost, "{log}");
-        process.status_after(Signal::TERM).await;
     }
+}
+
+#[tokio::test]
+async fn only_the_first_node_on_a_database_warns_that_its_url_may_be_wrong() {
+    be_the_child().await;
+    let Some(server) = umbel_testkit::postgres::Server::start() else { return };
+    let (folder, url) = (tempdir().unwrap(), server.url("postgres"));
+    let file = format!("database.url = '{url}'\n{}", certified(folder.path(), "a"));
+    std::fs::write(folder.path().join("shop.toml"), file).unwrap();
+    for is_first in [true, false] {
+        let log = log_of_start(folder.path()).await;
+        assert_eq!(log.contains("check its database URL"), is_first, "{log}");
+    }
+}
+
+/// Runs a process until it is ready, and returns its log up to then.
+async fn log_of_start(folder: &Path) -> String {
+    let mut process = Process::start(folder, "loop", &[]);
+    let mut log = String::new();
+    while !log.contains("shop is ready") {
+        log += &process.prints("").await;
+    }
+    process.status_after(Signal::TERM).await;
+    log
 }
