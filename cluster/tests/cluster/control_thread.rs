@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use umbel_cluster::{Extension, NodeId};
 use umbel_testkit::cluster::Cluster;
+use umbel_testkit::log::Warnings;
 
 use crate::echo::{Echo, EchoRef};
-use crate::log::Warnings;
 
 const LONG: Duration = Duration::from_secs(60);
 

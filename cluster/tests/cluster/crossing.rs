@@ -5,8 +5,7 @@ use std::time::Duration;
 use umbel_actors::System;
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_protocol::Identity;
-
-use crate::log::Warnings;
+use umbel_testkit::log::Warnings;
 
 const SOON: Duration = Duration::from_secs(60);
 const NAMES: [&str; 3] = ["a", "b", "c"];

@@ -18,7 +18,6 @@ mod health;
 mod hostile;
 mod invalid_settings;
 mod large;
-mod log;
 mod members;
 #[cfg(unix)]
 mod membership;

@@ -13,8 +13,7 @@ use umbel_cluster::{
     StartError,
 };
 use umbel_protocol::{Endpoint, Identity, MemberState};
-
-use crate::log::Warnings;
+use umbel_testkit::log::Warnings;
 
 const SOON: Duration = Duration::from_secs(30);
 

@@ -12,8 +12,8 @@ use umbel_cluster::{
     NodeConfig, Transport, TransportError,
 };
 use umbel_protocol::{Identity, Lane};
+use umbel_testkit::log::Warnings;
 
-use crate::log::Warnings;
 use crate::valve::Valve;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -13,6 +13,8 @@ pub mod cluster;
 pub mod either;
 #[cfg(feature = "http")]
 pub mod http;
+#[cfg(feature = "log")]
+pub mod log;
 #[cfg(feature = "modules")]
 pub mod modules;
 mod polling;

@@ -13,6 +13,7 @@ use umbel::sandboxes::{
 use umbel_agents::*;
 use umbel_testkit::agents::*;
 use umbel_testkit::http;
+use umbel_testkit::log::Warnings;
 
 fn config(place: &Place, text: &str) -> Result<AgentsConfig, String> {
     std::fs::write(place.path("agents.toml"), format!("[agents]\n{text}")).unwrap();
@@ -326,13 +327,9 @@ async fn spans_are_named_by_the_conventions_of_opentelemetry_and_show_a_failure(
 
 #[tokio::test]
 async fn a_store_that_ignores_grants_and_a_doubtful_label_are_each_logged_once() {
-    if std::env::var_os("TEST_CHILD").is_none() {
-        return assert!(child("".as_ref()).status().await.unwrap().success());
-    }
     let place = Place::new().await;
-    let log = Arc::new(std::fs::File::create(place.path("log")).unwrap());
-    tracing_subscriber::fmt().with_writer(log).init();
-    let count = |text| std::fs::read_to_string(place.path("log")).unwrap().matches(text).count();
+    let warnings = Warnings::record();
+    let count = |text| warnings.text().matches(text).count();
     let (agents, ada) = start(place.builder(obedient()), desk().label("pay", "Private")).await;
     say(&ada, r#"pay {"cents": 1}"#).await;
     assert_eq!(count("is not fenced"), 0);
@@ -346,13 +343,9 @@ async fn a_store_that_ignores_grants_and_a_doubtful_label_are_each_logged_once()
 
 #[tokio::test]
 async fn one_token_for_conversations_and_approvals_logs_a_warning() {
-    if std::env::var_os("TEST_CHILD").is_none() {
-        return assert!(child("".as_ref()).status().await.unwrap().success());
-    }
     let place = Place::new().await;
-    let log = Arc::new(std::fs::File::create(place.path("log")).unwrap());
-    tracing_subscriber::fmt().with_writer(log).init();
-    let count = |text| std::fs::read_to_string(place.path("log")).unwrap().matches(text).count();
+    let warnings = Warnings::record();
+    let count = |text| warnings.text().matches(text).count();
     let (agents, _) = start(place.builder(obedient()), desk()).await;
     let bearer = |token: &str| Bearer::new(token.into()).unwrap();
     drop(agents.routes(bearer("sesame")).merge(agents.approval_routes(bearer("boss"))));

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::time::sleep;
 use umbel_cluster::{ClusterForwarding, ClusterSubscription, NodeConfig, TopicError};
+use umbel_testkit::log::Warnings;
 
 use super::*;
 use crate::echo::{Echo, EchoRef};
-use crate::log::Warnings;
 
 #[derive(Clone, Debug, PartialEq, Message, Serialize, Deserialize)]
 #[message(remote)]

@@ -7,9 +7,9 @@ use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use rcgen::{CertificateParams, date_time_ymd};
 use umbel_actors::{Clock, System};
 use umbel_cluster::{Credentials, Node};
+use umbel_testkit::log::Warnings;
 
 use super::company::Company;
-use crate::log::Warnings;
 
 const CERTIFICATE: &str = "umbel_certificate_expires_seconds";
 const LIST: &str = "umbel_revocation_list_expires_seconds";

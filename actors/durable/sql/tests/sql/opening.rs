@@ -1,15 +1,11 @@
 //! The opening of a store, and the deployments that it serves.
 
-use std::sync::Arc;
-
 use futures_util::future::join_all;
-use parking_lot::Mutex;
-use tracing::instrument::WithSubscriber;
-use tracing::{Event, Level, Metadata, Subscriber, span};
 use umbel::database::Database;
 use umbel::database::sqlx::Executor;
 use umbel::durable::store::Deployment::{Alone, Development, Production};
 use umbel::durable::{OpenStoreError, SqlStore, Store};
+use umbel_testkit::log::Warnings;
 use umbel_testkit::postgres::Server;
 
 use crate::account::Bank;
@@ -97,32 +93,8 @@ async fn local_commits_log_a_warning_only_if_the_server_names_a_synchronous_stan
         database(url.as_str()).await.pool().execute(change).await.unwrap();
         server.stop();
         server.start_process();
-        let warnings = Warnings::default();
-        let opening = SqlStore::new(database(url.as_str()).await);
-        opening.with_subscriber(warnings.clone()).await.unwrap();
-        assert_eq!(warnings.0.lock().contains("`synchronous_commit` is `local`"), warns);
+        let warnings = Warnings::record();
+        SqlStore::new(database(url.as_str()).await).await.unwrap();
+        assert_eq!(warnings.text().contains("`synchronous_commit` is `local`"), warns);
     }
-}
-
-/// The text of all logged warnings.
-#[derive(Clone, Default)]
-struct Warnings(Arc<Mutex<String>>);
-
-impl Subscriber for Warnings {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() == Level::WARN
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        self.0.lock().push_str(&format!("{event:?}"));
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-    fn enter(&self, _: &span::Id) {}
-    fn exit(&self, _: &span::Id) {}
 }

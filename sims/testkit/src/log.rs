@@ -1,11 +1,11 @@
-//! The warnings that nodes log during a test.
+//! The warnings that are logged during a test.
 
 use tempfile::NamedTempFile;
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use tracing::{Dispatch, Level};
 
 /// The warnings and errors of this thread, until it is dropped.
-pub(crate) struct Warnings {
+pub struct Warnings {
     file: NamedTempFile,
     _subscriber: DefaultGuard,
     /// With a single subscriber, `tracing` lets the first thread that reaches a log statement decide
@@ -14,7 +14,7 @@ pub(crate) struct Warnings {
 }
 
 impl Warnings {
-    pub(crate) fn record() -> Self {
+    pub fn record() -> Self {
         let file = NamedTempFile::new().unwrap();
         let second = Dispatch::new(NoSubscriber::new());
         let log = tracing_subscriber::fmt().with_max_level(Level::WARN).with_ansi(false);
@@ -22,7 +22,7 @@ impl Warnings {
         Self { file, _subscriber: tracing::subscriber::set_default(log), _second: second }
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         std::fs::read_to_string(self.file.path()).unwrap()
     }
 }
