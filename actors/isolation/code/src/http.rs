@@ -2,7 +2,7 @@
 
 mod evaluator;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use serde_json::{Map, Value, json};
 use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
+use umbel_confine::__private::is_private;
 use umbel_derive::DebugAsDisplay;
 use umbel_http::{Bearer, BearerError, HttpOptions, HttpServer, Metrics, Routes, StartError};
 use umbel_secret::Secret;
@@ -150,15 +151,6 @@ async fn admit_private(
     let details = "only peers in a private network are served";
     let refusal = || Refusal(StatusCode::FORBIDDEN, "Forbidden", details.into());
     is_private(peer.ip()).then_some(request).ok_or_else(refusal)
-}
-
-fn is_private(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        // Kubernetes and VPNs often use 100.64.0.0/10.
-        IpAddr::V4(ip) if matches!(ip.octets(), [100, 64..128, ..]) => true,
-        IpAddr::V4(ip) => ip.is_loopback() || ip.is_private() || ip.is_link_local(),
-        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
-    }
 }
 
 /// Answers each executed run with the status 200, because coze-loop would execute it again otherwise.

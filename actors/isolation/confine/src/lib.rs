@@ -31,6 +31,7 @@
 #![cfg(target_os = "linux")]
 
 mod access;
+mod address;
 mod binary;
 mod cgroup;
 mod disk;
@@ -58,3 +59,9 @@ pub use keeper::Task;
 pub use layers::{Isolation, IsolationLayers};
 pub use process::{Process, Started, Status};
 pub use spec::{Medium, Quota, Role, Spec};
+
+/// Items that only Umbel's other crates use.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::address::is_private;
+}

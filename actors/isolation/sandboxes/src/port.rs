@@ -1,7 +1,6 @@
 //! Connections into a sandbox.
 
 use std::io;
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -9,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
+use umbel_confine::__private::is_private;
 
 use crate::access::Source;
 use crate::channel::{Channel, Reader};
@@ -139,18 +139,3 @@ impl AsyncWrite for Connection {
         self.poll_flush(context)
     }
 }
-
-/// Returns whether a listener's address is one that the internet does not route.
-fn is_private(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(it) => {
-            // VPNs and the networks of pods use the shared range of RFC 6598.
-            let is_shared = matches!(it.octets(), [100, 64..=127, ..]);
-            it.is_loopback() || it.is_private() || it.is_link_local() || is_shared
-        }
-        IpAddr::V6(it) => it.is_loopback() || it.is_unique_local() || it.is_unicast_link_local(),
-    }
-}
-
-#[cfg(test)]
-mod tests;

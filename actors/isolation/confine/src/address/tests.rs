@@ -1,7 +1,7 @@
 use super::is_private;
 
 #[test]
-fn a_listener_on_a_public_address_or_on_all_addresses_is_not_private() {
+fn a_public_or_unspecified_address_is_not_private() {
     for address in ["0.0.0.0", "::", "203.0.113.7", "2001:db8::1"] {
         assert!(!is_private(address.parse().unwrap()), "{address}");
     }
