@@ -110,7 +110,7 @@ fn sum(values: &mut dyn Iterator<Item = u64>) -> u64 {
 
 /// Returns the number of members in each state. The demo's coordinator runs no actors, and is counted apart.
 fn states(data: &Data) -> Vec<Cell> {
-    let coordinates = |member: &Member| member.allows.iter().any(|it| it == "kill");
+    let coordinates = |member: &Member| allows(data, &member.node, "kill");
     let coordinator = data.members.iter().any(coordinates).then(|| soft("1 coordinator"));
     let of = |state| {
         let members =
