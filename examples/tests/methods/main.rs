@@ -5,6 +5,7 @@ mod causes;
 mod compiler;
 mod durable_services;
 mod entities;
+mod expansion;
 mod failures;
 mod forms;
 mod hosts;
