@@ -1,18 +1,22 @@
 //! The database of an application, and the store of durable actors in it.
 
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
 use umbel_actors::__private::stages::Stage;
+use umbel_database::sqlx::{Executor, Row};
 use umbel_database::{Database, DatabaseUrl};
 use umbel_modules::DatabaseConfig;
 #[cfg(feature = "durable")]
-use {
-    crate::settings::Deployment, umbel_actors::System, umbel_durable::Durables,
-    umbel_durable_sql::SqlStore,
-};
+use {umbel_actors::System, umbel_durable::Durables, umbel_durable_sql::SqlStore};
 
 use crate::closing::Closing;
 use crate::error::AppError;
 use crate::log::waiting_for;
-use crate::settings::Settings;
+use crate::settings::{Deployment, Settings};
+
+/// Interval at which a start asks a read-only server again.
+const READ_ONLY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The application's database.
 pub(crate) struct Data {
@@ -35,6 +39,12 @@ impl Data {
             closing.at(Stage::Close, "the database", async move {
                 open.close().await.map_err(|why| why.to_string())
             });
+            // Without a store or a table of members, the program may only want to read.
+            let must_write =
+                cfg!(feature = "durable") || settings.deployment == Deployment::Cluster;
+            if must_write && settings.has_postgres() {
+                wait_while_read_only(&database, settings.start_within()).await?;
+            }
             #[cfg(feature = "durable")]
             let store = {
                 let store = SqlStore::new(database.clone()).await.map_err(AppError::start)?;
@@ -75,4 +85,36 @@ impl Data {
         };
         Durables::start(&system, self.store.clone()).await.map(Some).map_err(AppError::start)
     }
+}
+
+/// Waits for the end of a failover, during which the URL can lead to a standby.
+async fn wait_while_read_only(database: &Database, within: Duration) -> Result<(), AppError> {
+    // The next steps of the start report a server that does not answer.
+    if is_read_only(database).await != Some(true) {
+        return Ok(());
+    }
+    let url = database.url();
+    tracing::warn!(target: "umbel", "the database {url} is read-only; the start waits up to {within:?} for a failover");
+    let writable = async {
+        while is_read_only(database).await != Some(false) {
+            sleep(READ_ONLY_INTERVAL).await;
+        }
+    };
+    timeout(within, writable).await.map_err(|_| {
+        AppError::Start(format!(
+            "the database {url} is still read-only after {within:?}: use the URL of the primary, not of a standby, and check `default_transaction_read_only`"
+        ))
+    })
+}
+
+/// Returns whether PostgreSQL refuses writes, or `None` if it does not answer.
+async fn is_read_only(database: &Database) -> Option<bool> {
+    let mut connection = database.acquire().await.ok()?;
+    // In the pool, a connection to a standby would outlast the failover, and fail a migration.
+    connection.close_on_drop();
+    // Plain text is not prepared. Behind PgBouncer, a prepared statement can stay on the server and collide with the next one.
+    let rows = connection.fetch_all("SHOW transaction_read_only");
+    let rows = timeout(database.options().operation_within, rows).await.ok()?.ok()?;
+    let setting: String = rows.first()?.try_get(0).ok()?;
+    Some(setting == "on")
 }

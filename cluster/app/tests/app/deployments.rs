@@ -174,6 +174,19 @@ async fn with_version_1_of_the_table_of_members_a_node_starts_and_replaces_the_s
     .await;
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn on_a_standby_the_start_fails_and_names_the_cause() {
+    let Some(mut server) = umbel_testkit::postgres::Server::start() else { return };
+    server.become_a_replica();
+    let (folder, url) = (tempdir().unwrap(), server.url("postgres"));
+    for deployment in [PRODUCTION.to_owned(), certified(folder.path(), "a")] {
+        let settings = format!("database.url = '{url}'\napp.start_within = '1s'\n{deployment}");
+        let why = counting(folder.path(), &settings).await.unwrap_err();
+        assert!(why.to_string().contains("is still read-only after 1s"), "{why}");
+    }
+}
+
 #[derive(Default)]
 struct Locator;
 

@@ -12,6 +12,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::time::timeout;
 use umbel::App;
+use umbel::database::{Database, sqlx};
 use umbel::http::axum::{Router, routing::get};
 use umbel::modules::{Failure, Module, ModuleContext, RuntimeOptions};
 use umbel_testkit::receiver::Receiver;
@@ -283,6 +284,22 @@ async fn only_the_first_node_on_a_database_warns_that_its_url_may_be_wrong() {
         let log = log_of_start(folder.path()).await;
         assert_eq!(log.contains("check its database URL"), is_first, "{log}");
     }
+}
+
+#[tokio::test]
+async fn a_node_that_starts_on_a_standby_is_ready_after_the_promotion() {
+    be_the_child().await;
+    let Some(mut server) = umbel_testkit::postgres::Server::start() else { return };
+    server.become_a_replica();
+    let (folder, url) = (tempdir().unwrap(), server.url("postgres"));
+    let database = Database::open(url.as_str()).await.unwrap();
+    let file = format!("database.url = '{url}'\n{}", certified(folder.path(), "a"));
+    std::fs::write(folder.path().join("shop.toml"), file).unwrap();
+    let mut process = Process::start(folder.path(), "loop", &[]);
+    process.prints("is read-only; the start waits").await;
+    sqlx::query("SELECT pg_promote()").execute(database.pool()).await.unwrap();
+    process.prints("shop is ready").await;
+    process.status_after(Signal::KILL).await;
 }
 
 /// Runs a process until it is ready, and returns its log up to then.
