@@ -34,6 +34,11 @@ const REMOVE_STALE: &str = "
 const OTHERS: &str =
     "SELECT address FROM umbel_member WHERE address <> $1 ORDER BY seen DESC LIMIT 64";
 
+/// Ignores stale rows, and those that an earlier incarnation of this node has left.
+const HAS_OTHERS: &str = "
+    SELECT EXISTS (SELECT 1 FROM umbel_member
+        WHERE address <> $1 AND node <> $2 AND seen >= now() - INTERVAL '30 seconds')";
+
 const REMOVE_OWN: &str = "DELETE FROM umbel_member WHERE address = $1 AND node = $2";
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -58,20 +63,13 @@ impl Members {
         database: &Database,
         closing: &Closing,
     ) -> Result<(), AppError> {
-        let migrated =
-            database.migrate("umbel-members", MIGRATIONS).await.map_err(AppError::start)?;
-        if migrated.ran.contains(&1) {
-            tracing::warn!(
-                target: "umbel",
-                "this is the first node that looks for its cluster in this database; if the cluster \
-                 runs already, stop this node and check its database URL"
-            );
-        }
+        database.migrate("umbel-members", MIGRATIONS).await.map_err(AppError::start)?;
         let member = Member {
             database: database.clone(),
             address: node.address().unwrap_or_default(),
             node: node.id().name.to_string(),
         };
+        member.warn_if_alone().await;
         let _ = self.0.set(member.clone());
         closing.at(Stage::Flush, "the row in umbel_member", async move {
             // A row that stays is no loss: the other nodes remove it.
@@ -80,6 +78,29 @@ impl Members {
             Ok(())
         });
         Ok(())
+    }
+}
+
+impl Member {
+    /// Warns if the table has no other node. A node with a wrong URL cannot be told from the first node of a cluster.
+    async fn warn_if_alone(&self) {
+        let Self { database, address, node } = self.clone();
+        let has_others = database.run(async move |connection| {
+            sqlx::query_scalar::<_, bool>(HAS_OTHERS)
+                .bind(address)
+                .bind(node)
+                .fetch_one(connection)
+                .await
+        });
+        // A short outage must not end the start.
+        if !has_others.await.unwrap_or(false) {
+            tracing::warn!(
+                target: "umbel",
+                "this node finds no other node in the database {}; if the cluster runs already, \
+                 stop this node and check its database URL",
+                database.url(),
+            );
+        }
     }
 }
 

@@ -274,15 +274,23 @@ async fn a_database_without_the_folder_of_its_epochs_is_reported() {
 }
 
 #[tokio::test]
-async fn only_the_first_node_on_a_database_warns_that_its_url_may_be_wrong() {
+async fn each_start_without_another_node_warns_and_names_the_database_without_its_password() {
+    const ROW: &str = "INSERT INTO umbel_member VALUES ('', $1, now() + $2 * INTERVAL '1 hour')
+        ON CONFLICT (address) DO UPDATE SET node = excluded.node, seen = excluded.seen";
     be_the_child().await;
     let Some(server) = umbel_testkit::postgres::Server::start() else { return };
-    let (folder, url) = (tempdir().unwrap(), server.url("postgres"));
+    let folder = tempdir().unwrap();
+    let url = format!("{}&password=sesame", server.url("postgres"));
+    let database = Database::open(&url).await.unwrap();
     let file = format!("database.url = '{url}'\n{}", certified(folder.path(), "a"));
     std::fs::write(folder.path().join("shop.toml"), file).unwrap();
-    for is_first in [true, false] {
+    let warning = format!("no other node in the database {}", database.url());
+    let log = log_of_start(folder.path()).await;
+    assert!(log.contains(&warning) && !log.contains("sesame"), "{log}");
+    for (node, hours, warns) in [("a", 1_i32, true), ("b", -1, true), ("b", 1, false)] {
+        sqlx::query(ROW).bind(node).bind(hours).execute(database.pool()).await.unwrap();
         let log = log_of_start(folder.path()).await;
-        assert_eq!(log.contains("check its database URL"), is_first, "{log}");
+        assert_eq!(log.contains(&warning), warns, "{node} {hours}: {log}");
     }
 }
 
