@@ -238,6 +238,12 @@ pub(crate) async fn start_ownership(
     if let Some(lease) = settings.cluster.lease {
         builder = builder.lease(lease);
     }
+    if let Some(time) = settings.cluster.freeze_max {
+        builder = builder.freeze_max(time);
+    }
+    if let Some(time) = settings.cluster.move_within {
+        builder = builder.move_within(time);
+    }
     if settings.cluster.join_only {
         builder = builder.join_only();
     }

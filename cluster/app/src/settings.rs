@@ -104,6 +104,8 @@ impl Settings {
         let real = std::mem::take(&mut self.cluster);
         self.cluster.roles = real.roles;
         self.cluster.lease = real.lease;
+        self.cluster.freeze_max = real.freeze_max;
+        self.cluster.move_within = real.move_within;
         self.app.folder = None;
         self.app.probes = None;
         #[cfg(feature = "database")]

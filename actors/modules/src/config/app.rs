@@ -46,6 +46,10 @@ pub struct ClusterSection {
     pub non_voting: bool,
     #[serde(deserialize_with = "optional_duration")]
     pub lease: Option<Duration>,
+    #[serde(deserialize_with = "umbel_config::optional_duration_or_zero")]
+    pub freeze_max: Option<Duration>,
+    #[serde(deserialize_with = "optional_duration")]
+    pub move_within: Option<Duration>,
 }
 
 /// The section `[observe]`.

@@ -1,10 +1,12 @@
-//! Entities and singletons follow the reloads and the unload of their module.
+//! Entities and singletons follow the reloads and the unload of their module, and the settings of their node.
 
 use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel::app::Register;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use umbel::app::{AppBuilder, Register};
 use umbel::methods::Error;
 use umbel::modules::{ConfigFormat, Dependents, Failure, Module, Registration, RuntimeConfig};
 use umbel::ownership::{EntityContext, EntityOptions};
@@ -115,4 +117,53 @@ async fn a_process_without_the_module_reaches_its_actors_across_unloads_and_load
     assert!(report.is_clean(), "{report}");
     assert_eq!(call(&front).await.unwrap(), [3, 1, 1]);
     tokio::join!(first.shutdown(PATIENCE), front.shutdown(PATIENCE));
+}
+
+#[derive(Clone, Default)]
+struct Stuck {
+    entered: CancellationToken,
+    killed: CancellationToken,
+}
+
+#[umbel::actor(remote)]
+impl Stuck {
+    pub async fn hang(&mut self) {
+        let _guard = self.killed.clone().drop_guard();
+        self.entered.cancel();
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Starts an application whose singleton is in an endless turn. The token reports its kill.
+async fn start_stuck(builder: AppBuilder) -> (App, CancellationToken) {
+    let stuck = Stuck::default();
+    let Stuck { entered, killed } = stuck.clone();
+    let app = builder.singleton("stuck", move || stuck.clone()).start().await.unwrap();
+    StuckRef::of(app.singleton("stuck").await.unwrap()).hang().tell().await.unwrap();
+    timeout(PATIENCE, entered.cancelled()).await.unwrap();
+    (app, killed)
+}
+
+#[tokio::test]
+async fn with_move_within_a_stuck_singleton_is_killed_after_that_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let builder = App::builder("shop").isolated(folder.path()).setting("cluster.lease", "60s");
+    let (app, _) = start_stuck(builder.setting("cluster.move_within", "2s")).await;
+    let report = app.shutdown(PATIENCE).await;
+    assert!(report.to_string().contains("its work within 2s"), "{report}");
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn with_a_freeze_max_of_zero_a_singleton_is_killed_with_the_lease() {
+    let Some(mut server) = umbel_testkit::postgres::Server::start() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let builder = App::builder("shop")
+        .isolated(folder.path())
+        .setting("app.mode", "production")
+        .setting("database.url", server.url("postgres"))
+        .setting("cluster.freeze_max", "0s");
+    let (_app, killed) = start_stuck(builder).await;
+    server.stop();
+    timeout(PATIENCE, killed.cancelled()).await.unwrap();
 }
