@@ -316,6 +316,13 @@ impl Credentials {
         self.key_warning.as_deref()
     }
 
+    /// Returns the SPIFFE ID of a trusted authority that belongs to another trust domain than the node.
+    pub(crate) fn foreign_authority(&self) -> Option<String> {
+        CertificateDer::pem_slice_iter(self.authorities_pem.as_bytes())
+            .map_while(Result::ok)
+            .find_map(|authority| self.name.foreign_id(&authority))
+    }
+
     pub(crate) fn certified_key(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.certified_key)
     }

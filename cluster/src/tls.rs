@@ -37,6 +37,13 @@ impl TlsConfigs {
         if let Some(warning) = credentials.key_warning() {
             tracing::warn!(target: "umbel", "{warning}");
         }
+        if let Some(authority) = credentials.foreign_authority() {
+            tracing::warn!(
+                target: "umbel", %authority,
+                "an authority of another trust domain can issue any node's name; trust only the bundle of \
+                 this node's domain"
+            );
+        }
         let verifier = credentials.verifier();
         let ours = Arc::new(SingleCertAndKey::from(credentials.certified_key()));
 

@@ -22,15 +22,8 @@ pub(crate) struct CertifiedName {
 impl CertifiedName {
     /// Reads the subject alternative names of a certificate.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Result<Self, NoName> {
-        let (_, certificate) =
-            x509_parser::parse_x509_certificate(certificate).map_err(|_| NoName::Unreadable)?;
-        let names = certificate.subject_alternative_name().map_err(|_| NoName::Unreadable)?;
-        let names = names.iter().flat_map(|names| &names.value.general_names);
-        let uris = names.filter_map(|name| match name {
-            GeneralName::URI(uri) => Some(*uri),
-            _ => None,
-        });
-        Self::among(&uris.collect::<Vec<_>>())
+        let uris = uris_of(certificate)?;
+        Self::among(&uris.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
     /// Chooses the only URI with the scheme `umbel`. Without one, the certificate must be an SVID,
@@ -54,9 +47,32 @@ impl CertifiedName {
         self.prefix() == other.prefix()
     }
 
+    /// Returns the SPIFFE ID of an authority, if this name is a SPIFFE ID of another trust domain.
+    pub(super) fn foreign_id(&self, authority: &CertificateDer<'_>) -> Option<String> {
+        let own = trust_domain(&self.uri)?;
+        let uris = uris_of(authority).ok()?;
+        uris.into_iter().find(|uri| trust_domain(uri).is_some_and(|domain| domain != own))
+    }
+
     fn prefix(&self) -> &str {
         &self.uri[..self.uri.len() - self.identity.node.as_str().len()]
     }
+}
+
+fn uris_of(certificate: &CertificateDer<'_>) -> Result<Vec<String>, NoName> {
+    let (_, certificate) =
+        x509_parser::parse_x509_certificate(certificate).map_err(|_| NoName::Unreadable)?;
+    let names = certificate.subject_alternative_name().map_err(|_| NoName::Unreadable)?;
+    let names = names.iter().flat_map(|names| &names.value.general_names);
+    let uris = names.filter_map(|name| match name {
+        GeneralName::URI(uri) => Some(*uri),
+        _ => None,
+    });
+    Ok(uris.map(str::to_owned).collect())
+}
+
+fn trust_domain(uri: &str) -> Option<&str> {
+    uri.strip_prefix("spiffe://")?.split('/').next()
 }
 
 fn spiffe_identity(uri: &str) -> Result<Identity, NoName> {

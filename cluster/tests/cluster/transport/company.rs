@@ -33,8 +33,15 @@ pub(super) struct Issued {
 
 impl Company {
     pub(super) fn new(name: &str) -> Self {
+        Self::with_uris(name, &[])
+    }
+
+    /// Creates an authority whose own certificate has these URIs.
+    pub(super) fn with_uris(name: &str, uris: &[&str]) -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
+        params.subject_alt_names =
+            uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())).collect();
         params.distinguished_name.push(rcgen::DnType::OrganizationName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

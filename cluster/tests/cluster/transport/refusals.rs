@@ -17,6 +17,7 @@ use umbel_cluster::{
 
 use super::company::{Company, dial_with, serve_with};
 use super::soon;
+use crate::log::Warnings;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
@@ -438,4 +439,17 @@ fn a_renewal_with_the_same_names_under_another_path_is_refused() {
         assert!(why.contains(uri) && why.contains(SVID), "{why}");
     }
     node.rotate(&company.node(SVID)).unwrap();
+}
+
+#[test]
+fn a_node_that_trusts_an_authority_of_another_trust_domain_logs_a_warning() {
+    let warnings = Warnings::record();
+    let own = Company::with_uris("acme", &["spiffe://acme"]);
+    let issued = own.issue(&[SVID], |_| {});
+    let trusting = |other: Company| own.credentials(&issued, &[&own, &other]).unwrap();
+    let node = TcpTransport::new(&trusting(Company::new("unnamed")));
+    assert!(!warnings.text().contains("trust domain"), "{}", warnings.text());
+
+    node.rotate(&trusting(Company::with_uris("partner", &["spiffe://acme-partner"]))).unwrap();
+    assert!(warnings.text().contains("spiffe://acme-partner"), "{}", warnings.text());
 }
