@@ -55,7 +55,8 @@ pub struct Template {
     pub image: Option<PathBuf>,
     /// Further files and directories of the host that the sandbox can read, at the same paths. At most 100.
     ///
-    /// The sandbox can also connect to the Unix sockets among them. The REST API refuses this field.
+    /// The sandbox can also connect to the Unix sockets among them. Registering the template logs a warning if
+    /// it finds one among the first 10,000 entries below a path. The REST API refuses this field.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "http", schema(value_type = Vec<String>))]
     pub readable: Vec<PathBuf>,

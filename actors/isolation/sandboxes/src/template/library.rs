@@ -31,6 +31,7 @@ impl Templates<'_> {
             "a template's name must have 1 to 64 letters, digits or -_.+ and begin with a letter or digit",
         )?;
         template.check()?;
+        template.warn_of_sockets(name);
         let size = template.pool;
         if size > 0 {
             pool::check(self.0, &template, size)?;

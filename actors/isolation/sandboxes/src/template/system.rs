@@ -1,6 +1,7 @@
 //! The files and the environment that a template gives to its sandboxes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Component, Path, PathBuf};
 
 use umbel_confine::Spec;
@@ -11,6 +12,9 @@ use crate::{Resources, SandboxError, Template};
 
 /// The directories that each sandbox has of its own.
 const OWN: [&str; 6] = ["/.umbel", "/dev", "/proc", "/run/umbel", "/sys", "/tmp"];
+
+/// The number of entries below one shared path among which a socket is sought.
+const SEARCHED_ENTRIES_MAX: usize = 10_000;
 
 impl Template {
     pub(super) fn check_paths(&self) -> Result<(), SandboxError> {
@@ -39,6 +43,19 @@ impl Template {
                 ),
             )
         })
+    }
+
+    /// Logs each shared path that has a Unix socket, because a read-only mount still allows connections.
+    pub(super) fn warn_of_sockets(&self, name: &str) {
+        for path in &self.readable {
+            if let Some(socket) = find_socket(path, SEARCHED_ENTRIES_MAX) {
+                tracing::warn!(
+                    template = name, socket = %socket.display(),
+                    "`readable` shares a Unix socket, to which sandboxes may connect; unless that is intended, \
+                     share paths without it"
+                );
+            }
+        }
     }
 
     /// Adds the template's files to the description of a process. Returns the environment of its commands.
@@ -70,6 +87,28 @@ impl Template {
     }
 }
 
+/// Returns a Unix socket at or below a path. Searches upper directories first, and follows no links in them.
+fn find_socket(path: &Path, mut entries_left: usize) -> Option<PathBuf> {
+    let mut queue = VecDeque::from([(path.to_owned(), path.metadata().ok()?.file_type())]);
+    while let Some((path, kind)) = queue.pop_front() {
+        if kind.is_socket() {
+            return Some(path);
+        }
+        if kind.is_dir()
+            && entries_left > 0
+            && let Ok(entries) = path.read_dir()
+        {
+            for entry in entries.map_while(Result::ok).take(entries_left) {
+                entries_left -= 1;
+                if let Ok(kind) = entry.file_type() {
+                    queue.push_back((entry.path(), kind));
+                }
+            }
+        }
+    }
+    None
+}
+
 fn resolve(field: &str, path: &Path) -> Result<PathBuf, SandboxError> {
     path.canonicalize()
         .map_err(|why| SandboxError::Invalid(format!("{field} {}: {why}", path.display())))
@@ -78,4 +117,27 @@ fn resolve(field: &str, path: &Path) -> Result<PathBuf, SandboxError> {
 /// Returns the size of a library's thread pool. It leaves most of the processes for other uses.
 fn threads(resources: Resources) -> u32 {
     (resources.cpu.ceil() as u32).min(resources.processes / 4).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+    use std::os::unix::net::UnixListener;
+
+    use super::find_socket;
+
+    #[test]
+    fn a_shared_socket_is_found_unless_it_is_beyond_the_limit_or_behind_a_link() {
+        let shared = tempfile::tempdir().unwrap();
+        std::fs::create_dir(shared.path().join("run")).unwrap();
+        let socket = shared.path().join("run/socket");
+        let _listener = UnixListener::bind(&socket).unwrap();
+        assert_eq!(find_socket(&socket, 0).as_ref(), Some(&socket));
+        assert_eq!(find_socket(shared.path(), 2), Some(socket));
+        assert_eq!(find_socket(shared.path(), 1), None);
+
+        let other = tempfile::tempdir().unwrap();
+        symlink(shared.path(), other.path().join("link")).unwrap();
+        assert_eq!(find_socket(other.path(), 10), None);
+    }
 }
