@@ -1,5 +1,7 @@
 //! The agents of a module.
 
+#[cfg(feature = "http")]
+pub(crate) mod routes;
 mod running;
 #[cfg(feature = "ownership")]
 mod subfolder;

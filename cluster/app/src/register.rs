@@ -112,6 +112,19 @@ pub trait Register {
         self.try_part(|module| crate::agents::register(module, configure))
     }
 
+    /// Serves routes of this module's agents below a prefix such as `/api`. They answer 503 while it runs no agents.
+    ///
+    /// `make` returns, for example, [`Agents::routes`](umbel_agents::Agents::routes). It runs after
+    /// each start or reload of the agents.
+    #[cfg(all(feature = "agents", feature = "http"))]
+    fn agent_routes(
+        &mut self,
+        prefix: &str,
+        make: impl Fn(&umbel_agents::Agents) -> axum::Router + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.try_part(|module| crate::agents::routes::register(module, prefix, Arc::new(make)))
+    }
+
     /// Runs untrusted code as a service of this name, with the methods `RunCode` and `ValidateCode`.
     #[cfg(all(feature = "code", target_os = "linux"))]
     fn code(&mut self, name: &str, options: umbel_code::CodeOptions) -> &mut Self {
@@ -219,6 +232,19 @@ impl AppBuilder {
     ) -> Self {
         self.with(Arc::new(configure), |module, configure| {
             module.agents(move |agents| configure(agents))
+        })
+    }
+
+    /// Serves routes of the application's own agents below a prefix, as [`Register::agent_routes`] does.
+    #[cfg(all(feature = "agents", feature = "http"))]
+    pub fn agent_routes(
+        self,
+        prefix: &str,
+        make: impl Fn(&umbel_agents::Agents) -> axum::Router + Send + Sync + 'static,
+    ) -> Self {
+        let prefix = prefix.to_owned();
+        self.with(Arc::new(make), move |module, make| {
+            module.agent_routes(&prefix, move |agents| make(agents))
         })
     }
 

@@ -20,6 +20,8 @@ const NEEDS_FEATURE: &str = "agents on several nodes need the feature `cluster-a
 
 pub(super) struct Running {
     pub(super) control: Control,
+    #[cfg(feature = "http")]
+    pub(super) routers: super::routes::Routers,
     #[cfg(feature = "cluster-agents")]
     membership: Option<Membership>,
 }
@@ -29,6 +31,16 @@ pub(super) struct Running {
 struct Storages(Mutex<BTreeMap<String, Arc<dyn Storage>>>);
 
 impl Running {
+    fn new(control: Control) -> Self {
+        Self {
+            control,
+            #[cfg(feature = "http")]
+            routers: super::routes::Routers::default(),
+            #[cfg(feature = "cluster-agents")]
+            membership: None,
+        }
+    }
+
     #[cfg(not(feature = "cluster-agents"))]
     pub(super) async fn start(
         app: &App,
@@ -44,7 +56,7 @@ impl Running {
             // The lock of the folder refuses a second development node.
             storage(app, module).await?;
         }
-        Ok(Self { control: builder.launch(Some(module)).await? })
+        Ok(Self::new(builder.launch(Some(module)).await?))
     }
 
     #[cfg(feature = "cluster-agents")]
@@ -70,11 +82,11 @@ impl Running {
         }
         let builder = builder.storage(storage);
         if app.is_alone() {
-            return Ok(Self { control: builder.launch(Some(module)).await?, membership: None });
+            return Ok(Self::new(builder.launch(Some(module)).await?));
         }
         let (control, membership) =
             Membership::start(app.node(), app.ownership(), builder, Some(module)).await?;
-        Ok(Self { control, membership: Some(membership) })
+        Ok(Self { membership: Some(membership), ..Self::new(control) })
     }
 
     /// Lets references reach other nodes after the stop. Returns `false` if there can be none.

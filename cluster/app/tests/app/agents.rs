@@ -11,12 +11,15 @@ use tokio::time::timeout;
 use umbel::App;
 use umbel::agents::{Agent, AgentError, AgentRef, Event, Prompt, Rules, Script};
 use umbel::app::Register;
+use umbel::http::Bearer;
+use umbel::http::axum::Router;
 use umbel::modules::{
     ConfigFormat, Dependents, Failure, Module, ModuleContext, Registration, RuntimeConfig,
 };
 use umbel::ownership::{EntityContext, EntityOptions};
 use umbel::services::ServiceHost;
 use umbel_testkit::agents::{MINUTE, Pay, Shop, approval, has, lenient, say, until};
+use umbel_testkit::log::Warnings;
 
 /// The version whose policy allows nothing, and which has the kind `extra`.
 const STRICT: u64 = 100;
@@ -373,4 +376,64 @@ async fn an_actor_that_is_registered_before_the_agents_finds_them_at_its_start()
     let early = EarlyRef::of(app.singleton("early").await.unwrap());
     assert!(early.has_found().within(MINUTE).await.unwrap());
     end(&app).await;
+}
+
+#[tokio::test]
+async fn after_a_reload_or_a_restart_the_routes_reach_the_agents_with_the_current_token() {
+    let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+    let own = support.clone();
+    let staff = Bearer::new("token-of-staff".into()).unwrap();
+    let app = App::builder("support")
+        .register(move |module| {
+            let chat = Bearer::new(format!("chat-token-{}", own.version.load(SeqCst)).into());
+            let chat = chat.unwrap();
+            module.agent_routes("/api", move |agents| agents.routes(chat.clone()));
+            own.on_register(module)
+        })
+        .agent_routes("/staff", move |agents| agents.approval_routes(staff.clone()));
+    let app = app.setting("app.mode", "production").isolated(folder.path()).start().await.unwrap();
+    let client = reqwest::Client::builder().no_proxy().timeout(MINUTE).build().unwrap();
+    let status = async |path: &str, token: &str| {
+        let request = client.get(format!("http://{}{path}", app.http_addresses()[0]));
+        request.bearer_auth(token).send().await.unwrap().status().as_u16()
+    };
+    let ada = "/api/agents/desk/ada";
+    assert_eq!(status(ada, "chat-token-0").await, 200);
+    assert_eq!(status("/staff/approvals", "token-of-staff").await, 200);
+    assert_eq!(status("/staff/approvals", "chat-token-0").await, 401);
+
+    support.reload(&app, 1).await.unwrap();
+    assert_eq!(status(ada, "chat-token-0").await, 401);
+    assert_eq!(status(ada, "chat-token-1").await, 200);
+
+    let tree = app.system().trees(1000).0.into_iter().find(|it| it.name() == "agents/support");
+    let tree = tree.unwrap();
+    tree.cell().kill();
+    tree.ended().await;
+    until(async || status(ada, "chat-token-1").await == 200).await;
+    end(&app).await;
+}
+
+#[tokio::test]
+async fn with_one_token_for_chats_and_approvals_the_start_logs_a_warning() {
+    let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+    let warnings = Warnings::record();
+    let chat = Bearer::new("token-of-everyone".into()).unwrap();
+    let staff = chat.clone();
+    let app = App::builder("support")
+        .register(move |module| support.on_register(module))
+        .agent_routes("/api", move |agents| agents.routes(chat.clone()))
+        .agent_routes("/staff", move |agents| agents.approval_routes(staff.clone()));
+    let app = app.setting("app.mode", "production").isolated(folder.path()).start().await.unwrap();
+    assert!(warnings.text().contains("have the same token"), "{}", warnings.text());
+    end(&app).await;
+}
+
+#[tokio::test]
+async fn routes_of_agents_without_a_fixed_prefix_fail_the_start() {
+    for prefix in ["/", "api", "/{tenant}"] {
+        let folder = tempfile::tempdir().unwrap();
+        let app = App::builder("shop").agent_routes(prefix, |_| Router::new());
+        has(app.isolated(folder.path()).start().await.unwrap_err(), "need a fixed prefix");
+    }
 }
