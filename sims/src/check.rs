@@ -2,10 +2,13 @@
 
 mod kept;
 mod summary;
+mod ticker;
 
 use std::io::Write;
 use std::panic::Location;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use std::{env, fs, thread};
 
 use parking_lot::Mutex;
@@ -18,6 +21,8 @@ use crate::shrink::shrink;
 use crate::twice::Take;
 use crate::world::World;
 
+const PROGRESS_EVERY: Duration = Duration::from_secs(20);
+
 /// Tests a program under many schedules and faults. `build` adds the program to the world of each seed.
 ///
 /// ```
@@ -28,7 +33,7 @@ use crate::world::World;
 ///
 /// It runs the failures that earlier calls have kept in `umbel-failures/`, then [100 seeds](World::seeds) on
 /// all processors, and one of them twice. Each panic of the program fails its run, unless it is
-/// [allowed](World::allow_panics). At the end, it prints what no seed has exercised.
+/// [allowed](World::allow_panics). It prints its progress every 20 s, and at the end what no seed has exercised.
 ///
 /// | variable | effect |
 /// |---|---|
@@ -106,12 +111,34 @@ impl Test {
     pub fn run(&self, build: &(dyn Fn(World) -> World + Sync)) -> Result<String, String> {
         in_force().map_err(|why| why.to_string())?;
         let hook = add_panic_hook();
-        let summary = self.run_seeds(build)?;
+        let test = thread::current().name().unwrap_or("main").to_owned();
+        let done = AtomicU64::new(0);
+        let seeds = self.seeds.unwrap_or_else(|| build(World::new(0)).checked().seeds);
+        let report = |elapsed: Duration| {
+            let progress = match self.seed {
+                Some(seed) => format!("seed {seed} is still running"),
+                None => format!("{} of {seeds} seeds have run", done.load(Ordering::Relaxed)),
+            };
+            let hint = if cfg!(debug_assertions) { "; `--release` is faster" } else { "" };
+            // Cargo holds `eprintln!` back until the test has ended.
+            let _ = writeln!(
+                std::io::stderr(),
+                "{test}: {progress} after {} s{hint}",
+                elapsed.as_secs()
+            );
+        };
+        let summary =
+            ticker::during(PROGRESS_EVERY, report, || self.run_seeds(build, seeds, &done))?;
         let replaced = "FAIL: the panic hook was replaced, so panics were missed: let yours call the one from `take_hook`";
         hook.upgrade().map(|_| summary).ok_or(replaced.into())
     }
 
-    fn run_seeds(&self, build: &(dyn Fn(World) -> World + Sync)) -> Result<String, String> {
+    fn run_seeds(
+        &self,
+        build: &(dyn Fn(World) -> World + Sync),
+        seeds: u64,
+        done: &AtomicU64,
+    ) -> Result<String, String> {
         let world = |seed| build(World::new(seed)).checked();
         if world(1).seed != 1 || world(0).seed != 0 {
             return Err("all seeds would be equal: build on the world that `check` passes".into());
@@ -131,11 +158,10 @@ impl Test {
             (0..2).try_for_each(|_| self.judge(&world, world.run_once()))?;
             return Ok(format!("seed {seed} passed{}", self.write_trace(&world)));
         }
-        let seeds = self.seeds.unwrap_or(world(0).seeds);
         if seeds == 0 {
             return Err("a test needs at least one seed".into());
         }
-        let (summary, failed) = sweep(seeds, &world);
+        let (summary, failed) = sweep(seeds, &world, done);
         if let Some(failed) = failed {
             self.judge(&world(failed.seed), failed)?;
         }
@@ -176,8 +202,7 @@ impl Test {
     fn write_trace(&self, world: &World) -> String {
         let Some(path) = &self.trace else { return String::new() };
         let (outcome, seen) = world.clone().with_story().take(Take::First);
-        let trace =
-            seen.history.to_chrome_trace(std::time::Duration::from_secs_f64(outcome.sim_seconds));
+        let trace = seen.history.to_chrome_trace(Duration::from_secs_f64(outcome.sim_seconds));
         match fs::write(path, trace.to_string()) {
             Ok(()) => format!("\nthe whole run, for Perfetto: {}", path.display()),
             Err(why) => format!("\ncannot write {}: {why}", path.display()),
@@ -186,13 +211,18 @@ impl Test {
 }
 
 /// Runs seeds on all processors until one fails. Returns the lowest that does.
-fn sweep(seeds: u64, world: &(dyn Fn(u64) -> World + Sync)) -> (Summary, Option<Outcome>) {
+fn sweep(
+    seeds: u64,
+    world: &(dyn Fn(u64) -> World + Sync),
+    done: &AtomicU64,
+) -> (Summary, Option<Outcome>) {
     let (left, summary) = (Mutex::new(0..seeds), Mutex::new(Summary::default()));
     let work = || {
         let failed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             std::iter::from_fn(|| left.lock().next()).find_map(|seed| {
                 let (outcome, seen) = world(seed).take(Take::First);
                 summary.lock().add(seen);
+                done.fetch_add(1, Ordering::Relaxed);
                 (!outcome.ok).then_some(outcome)
             })
         }));
