@@ -9,7 +9,8 @@ use crate::host::Host;
 impl World {
     /// Adds machines that run an application as one cluster: see [`Host::app`]. Needs the feature `app`.
     ///
-    /// `app` is called again after each end of a process.
+    /// `app` is called again after each end of a process. The database is a real file of SQLite, which no
+    /// [`StoreFault`](crate::StoreFault) affects.
     ///
     /// # Panics
     /// Panics if there would be more machines than [`MACHINES_MAX`](crate::MACHINES_MAX).
