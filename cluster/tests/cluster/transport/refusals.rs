@@ -14,10 +14,10 @@ use umbel_cluster::{
     Authority, Connection, Credentials, IssueOptions, Listener, TcpTransport, Transport,
     TransportError,
 };
+use umbel_testkit::log::Warnings;
 
 use super::company::{Company, dial_with, serve_with};
 use super::soon;
-use crate::log::Warnings;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
