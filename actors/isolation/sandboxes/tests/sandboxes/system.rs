@@ -2,8 +2,10 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixListener;
 
 use umbel_sandboxes::{Create, Exit, Isolation};
+use umbel_testkit::log::Warnings;
 
 use crate::support::{Place, everywhere, python, shell};
 
@@ -90,4 +92,18 @@ fn a_container_reports_its_own_memory_instead_of_the_hosts() {
             assert!((128 << 10..=256 << 10).contains(&total.parse().unwrap()), "{total}");
         }
     });
+}
+
+#[tokio::test]
+async fn a_template_that_shares_a_unix_socket_logs_a_warning() {
+    let place = Place::new(|_| {}).await;
+    let directory = tempfile::tempdir_in("/var/tmp").unwrap();
+    let template = format!("readable = [{:?}]", directory.path());
+    let warnings = Warnings::record();
+    place.register("files", &template);
+    assert_eq!(warnings.text(), "");
+
+    let _listener = UnixListener::bind(directory.path().join("admin.sock")).unwrap();
+    place.register("socket", &template);
+    assert!(warnings.text().contains("admin.sock"), "{}", warnings.text());
 }
