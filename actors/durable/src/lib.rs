@@ -116,6 +116,7 @@ pub mod __private {
         Cause, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
     };
     pub use crate::request::{Caller, Outcome, Request};
+    pub use crate::rows::AFTER_REFUSAL;
     pub use crate::store::queues::{
         ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, POSTPONED, Part, Queued, Queues, Share,
         merged,

@@ -13,6 +13,9 @@ pub const NEVER: i64 = i64::MAX;
 /// The start of the error of mail that waits for a time of its handler's choice, and has used no attempt for that.
 pub const POSTPONED: &str = "postponed for ";
 
+/// The start of the error of a tick that follows a refused one.
+pub const AFTER_REFUSAL: &str = "the previous tick was refused: ";
+
 /// The state of an actor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {

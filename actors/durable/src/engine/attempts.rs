@@ -9,6 +9,7 @@ use super::suspects::MARK;
 use crate::ids;
 use crate::limits::millis;
 use crate::probe::Safeguard;
+use crate::rows::AFTER_REFUSAL;
 use crate::store::queues::POSTPONED;
 use crate::store::{Mail, NEVER, Posted};
 use crate::when::next_tick;
@@ -72,7 +73,7 @@ impl Engine {
         if !self.omits(Safeguard::KeepsTicks) {
             // With the prefix, the text of a handler cannot count as a postponement.
             let why = refused.error.as_deref().unwrap_or_default();
-            tick.mail.error = Some(format!("the previous tick was refused: {why}").into());
+            tick.mail.error = Some(format!("{AFTER_REFUSAL}{why}").into());
         }
         done.effects.mail.push(tick);
         (done.is_handled, done.failure) = (false, Some(Box::new(refused)));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::time::Duration;
 
-use umbel_durable::__private::ALL_KEYS;
+use umbel_durable::__private::{AFTER_REFUSAL, ALL_KEYS};
 use umbel_durable::Which;
 use umbel_durable::store::{Mail, NEVER, Posted, Waiting};
 
@@ -92,7 +92,7 @@ impl Ledger {
         let (message, mut posted) = (&mail.message, turn.mail.iter().map(|it| &it.mail));
         let follows_refusal = |it: &Mail| {
             let error = it.error.as_deref().unwrap_or_default();
-            !catches_up && it.repeat.is_some() && error.starts_with("the previous tick was refused")
+            !catches_up && it.repeat.is_some() && error.starts_with(AFTER_REFUSAL)
         };
         if !turn.is_handled && !posted.clone().any(|it| it.id == mail.id || follows_refusal(it)) {
             let invariant = if mail.repeat.is_some() { "ticks-kept" } else { MAIL_ONCE };
