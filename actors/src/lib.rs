@@ -62,6 +62,7 @@ mod hooks;
 mod inspect;
 mod lifecycle;
 pub mod live;
+mod log_throttle;
 mod lossless;
 mod mailbox;
 mod managed;
@@ -126,6 +127,7 @@ pub use watch::{Exit, Watch};
 pub mod __private {
     pub use crate::clock::{FAR_OFF, after};
     pub use crate::hooks::own_all_timers;
+    pub use crate::log_throttle::LogThrottle;
     pub use crate::origin::Origin;
     pub use crate::time_slice::TimeSlice;
 

@@ -391,6 +391,7 @@ impl Turn<'_> {
                 }
             }
             PeersOutput::Member(event) => {
+                self.links.link_errors.member_changed(&event);
                 let context = &self.shell.context;
                 if context.is_out_of_reach(&event) {
                     tracing::warn!(

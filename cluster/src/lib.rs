@@ -81,7 +81,6 @@ mod frozen;
 mod fuzzing;
 mod greeting;
 mod lane;
-mod log_throttle;
 mod members;
 mod node;
 mod observe;

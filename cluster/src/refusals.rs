@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::log_throttle::LogThrottle;
+use umbel_actors::__private::LogThrottle;
 
 /// Minimum time between two log entries for the same cause.
 const PERIOD: Duration = Duration::from_secs(10);

@@ -45,11 +45,12 @@ impl Turn<'_> {
     }
 
     pub(super) fn dialled(&mut self, link: LinkId, result: Result<Dialled, DialError>) {
-        if let Some((Some(peer), _)) = self.links.dials.remove(&link)
+        let expected = self.links.dials.remove(&link).and_then(|(peer, _)| peer);
+        if let Some(peer) = &expected
             && let Err(DialError::Transport(TransportError::Unreachable { source, .. })) = &result
             && source.kind() == ErrorKind::ConnectionRefused
         {
-            self.links.extensions.dial_refused(&peer);
+            self.links.extensions.dial_refused(peer);
         }
         if let Err(why) = &result {
             *self.shell.context.dial_failure.lock() = Some(why.to_string());
@@ -74,7 +75,7 @@ impl Turn<'_> {
                     DialError::Transport(transport) if transport.fault().is_some() => {
                         self.shell.context.refusals.note("dial-certificate", transport);
                     }
-                    _ => self.links.link_errors.dial_failed(&why),
+                    _ => self.links.link_errors.dial_failed(expected.as_ref(), &why),
                 }
                 let reason = Reason::cut(why.to_string());
                 self.step(PeersInput::DialFailed { link, reason });
@@ -153,7 +154,7 @@ impl Turn<'_> {
 /// Returns whether a refusal is normal and needs no warning.
 ///
 /// This is the case for crossing dials, which may leave one node with a link that the other has
-/// already closed, for a node that returns, for a peer without a rider, and for a node that is among
+/// already closed, for a node that leaves or returns, for a peer without a rider, and for a node that is among
 /// its own seeds.
 pub(crate) fn is_usual(refusal: &Refusal) -> bool {
     matches!(
@@ -162,6 +163,7 @@ pub(crate) fn is_usual(refusal: &Refusal) -> bool {
             | Refusal::AlreadyLinked { .. }
             | Refusal::Over(_)
             | Refusal::Renewing
+            | Refusal::Leaving
             | Refusal::UnknownLink
             | Refusal::NoRider
             | Refusal::SameNode

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::log_throttle::LogThrottle;
+use umbel_actors::__private::LogThrottle;
 
 /// Minimum time between two log entries for the same loss. A rolling update takes less.
 const PERIOD: Duration = Duration::from_secs(60 * 60);

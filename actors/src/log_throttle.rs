@@ -13,7 +13,7 @@ const CAUSES_MAX: usize = 1024;
 /// Allows one log entry per cause and period, so that an event that repeats a thousand times a
 /// second does not fill the disk.
 #[derive(Debug)]
-pub(crate) struct LogThrottle<K> {
+pub struct LogThrottle<K> {
     period: Duration,
     logged: BTreeMap<K, Logged>,
     /// No cause was logged before this time. A full table needs no search until it has expired.
@@ -27,7 +27,9 @@ struct Logged {
 }
 
 impl<K: Ord> LogThrottle<K> {
-    pub(crate) fn new(period: Duration) -> Self {
+    /// Creates a throttle that has seen no event.
+    #[must_use]
+    pub const fn new(period: Duration) -> Self {
         Self { period, logged: BTreeMap::new(), oldest: None }
     }
 
@@ -35,7 +37,7 @@ impl<K: Ord> LogThrottle<K> {
     ///
     /// Otherwise, returns the number of events with this cause that were not logged since the last
     /// log entry, if there were any.
-    pub(crate) fn note(&mut self, cause: K, now: Instant) -> Option<Option<NonZeroU64>> {
+    pub fn note(&mut self, cause: K, now: Instant) -> Option<Option<NonZeroU64>> {
         let period = self.period;
         let has_expired = |logged: &Logged| now.duration_since(logged.at) >= period;
         if let Some(logged) = self.logged.get_mut(&cause) {
