@@ -2,6 +2,7 @@
 
 mod chat;
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
@@ -12,6 +13,8 @@ use axum::{Json, Router};
 use futures_util::stream;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::Instant;
+use umbel_actors::__private::LogThrottle;
 use umbel_http::{Bearer, Problem, Readiness};
 
 use crate::{AgentError, Agents, Event, Prompt, Verdict};
@@ -159,7 +162,16 @@ impl IntoResponse for AgentError {
 /// Lets a handler use `?`. The client gets only the status, and the log gets the error.
 impl From<AgentError> for Problem {
     fn from(why: AgentError) -> Self {
-        tracing::warn!(target: "umbel::agent", %why, "a request to an agent has failed");
+        thread_local! {
+            // `From::from` has no parameter for the server.
+            static WARNED: RefCell<LogThrottle<StatusCode>> =
+                const { RefCell::new(LogThrottle::new(Duration::from_secs(10))) };
+        }
+        if let Some(unsaid) = WARNED.with_borrow_mut(|it| it.note(why.status(), Instant::now())) {
+            tracing::warn!(target: "umbel::agent", %why, unsaid, "a request to an agent has failed");
+        } else {
+            tracing::debug!(target: "umbel::agent", %why, "a request to an agent has failed");
+        }
         let problem = Self::new(why.status());
         match why {
             AgentError::Interrupted(_) => Self::new(StatusCode::GATEWAY_TIMEOUT),

@@ -58,6 +58,31 @@ pub(crate) fn is_broken(why: &sqlx::Error) -> bool {
         || matches!(why, sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::WorkerCrashed)
 }
 
+/// Returns whether a statement has failed because of an outage or of contention.
+pub(crate) fn is_unavailable(why: &sqlx::Error) -> bool {
+    // A lost connection, a read-only server, an idle transaction, a conflict, a deadlock, a lack of
+    // resources, a lock's timeout, and a cancellation or shutdown.
+    const STATES: [&str; 8] = ["08", "25006", "25P03", "40001", "40P01", "53", "55P03", "57"];
+    is_broken(why)
+        || is_locked(why)
+        || state(why).is_some_and(|state| STATES.iter().any(|it| state.starts_with(it)))
+}
+
+/// Returns whether a statement's arguments or rows are not those that the program expects.
+pub(crate) fn is_of_program(why: &sqlx::Error) -> bool {
+    matches!(
+        why,
+        sqlx::Error::RowNotFound
+            | sqlx::Error::TypeNotFound { .. }
+            | sqlx::Error::ColumnIndexOutOfBounds { .. }
+            | sqlx::Error::ColumnNotFound(_)
+            | sqlx::Error::ColumnDecode { .. }
+            | sqlx::Error::Encode(_)
+            | sqlx::Error::Decode(_)
+            | sqlx::Error::AnyDriverError(_)
+    )
+}
+
 /// Returns whether the database has refused a request, which therefore had no effect. Other errors
 /// can also follow a commit.
 pub(crate) fn is_refusal(why: &sqlx::Error) -> bool {

@@ -15,7 +15,7 @@ use crate::transaction::Begun;
 use crate::url::DatabaseKind;
 
 /// Error returned by [`Database::transact`] and [`Database::run`]. A write can have taken effect
-/// only after [`Unknown`](Self::Unknown).
+/// only after [`Unknown`](Self::Unknown), or in an earlier statement of the same `run`.
 #[derive(DebugAsDisplay, Error)]
 #[non_exhaustive]
 pub enum OperationError {
@@ -42,6 +42,17 @@ impl OperationError {
     #[doc(hidden)]
     pub fn of_commit(why: sqlx::Error) -> Self {
         if driver_error::is_refusal(&why) { Self::Failed(why) } else { Self::Unknown(why) }
+    }
+
+    /// Returns whether the cause is an outage or contention, and not the statement or its data.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_of_availability(&self) -> bool {
+        match self {
+            Self::Acquire(_) | Self::NoAnswer { .. } => true,
+            Self::Failed(why) => driver_error::is_unavailable(why),
+            Self::Unknown(why) => !driver_error::is_of_program(why),
+        }
     }
 }
 

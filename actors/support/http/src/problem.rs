@@ -26,7 +26,7 @@ const TEXT_BYTES_MAX: u64 = 4096;
 /// ```
 ///
 /// # Errors of calls
-/// `?` converts the error of a call to an actor or a service, and logs it:
+/// `?` converts the error of a call to an actor or a service, or a database's `OperationError`:
 ///
 /// | the call | status |
 /// |---|---|
@@ -40,6 +40,9 @@ const TEXT_BYTES_MAX: u64 = 4096;
 /// `Failure` with a code. A method's `anyhow::Error`, boxed error or I/O error gives status 500.
 /// So does a `Failure` without a code, which may be the error of an inner call. If that call has timed
 /// out or was lost, the status is 504.
+///
+/// The error is logged. For 503 and for 504, each thread warns at most once in 10 s, and logs the
+/// other errors at the level `debug`. The field `unsaid` of the next warning counts them.
 ///
 /// The error of a feed gives 503 if it was interrupted, 422 for a false position, and 410 for a
 /// position that has expired or was lost in a restore.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use umbel::database::{AcquireError, Database, OperationError, sqlx};
 use umbel::http::axum::extract::{Path, State};
 use umbel::http::axum::response::IntoResponse;
 use umbel::http::axum::{Json, Router, body::to_bytes, routing::post};
@@ -10,6 +11,7 @@ use umbel::http::{IdempotencyKey, Problem};
 use umbel::methods::{DurableError, Error, ErrorChain, ServiceError};
 use umbel::services::{CallError, Failure};
 use umbel::{App, AskError};
+use umbel_testkit::log::Warnings;
 
 #[tokio::test]
 async fn each_error_of_a_call_has_its_status_and_hides_inner_text() {
@@ -46,7 +48,12 @@ async fn each_error_of_a_call_has_its_status_and_hides_inner_text() {
         (500, Error::Failed(ErrorChain::new(io())).into()),
         (500, Error::Failed(Failure::from(io())).into()),
         (500, Error::Failed(umbel::durable::Failure::new("secret")).into()),
-        (500, Error::Failed(umbel::database::sqlx::Error::Io(io())).into()),
+        (500, Error::Failed(sqlx::Error::Io(io())).into()),
+        (503, OperationError::Acquire(AcquireError::Locked).into()),
+        (503, OperationError::NoAnswer { waited: Duration::ZERO }.into()),
+        (504, OperationError::Failed(sqlx::Error::Io(io())).into()),
+        (504, OperationError::Unknown(sqlx::Error::Io(io())).into()),
+        (504, Boxed::from(OperationError::Unknown(sqlx::Error::Io(io()))).into()),
     ];
     for (row, (status, problem)) in problems.into_iter().enumerate() {
         let response = problem.into_response();
@@ -60,6 +67,32 @@ async fn each_error_of_a_call_has_its_status_and_hides_inner_text() {
         coded,
         Problem::new(coded.status()).detail("no tea").with("code", "sold_out".into())
     );
+}
+
+#[tokio::test]
+async fn a_wrong_statement_or_an_unexpected_result_gives_status_500() {
+    let database = Database::open("sqlite::memory:").await.unwrap();
+    for sql in ["SELECT n FROM missing", "SELECT 1 WHERE 1 = 0", "SELECT 'text'"] {
+        let read: Result<i64, _> = database
+            .run(async move |connection| sqlx::query_scalar(sql).fetch_one(connection).await)
+            .await;
+        assert_eq!(Problem::from(read.unwrap_err()).status(), 500, "{sql}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_failed_calls_cause_one_warning_per_period_which_counts_the_others() {
+    let warnings = Warnings::record();
+    for _ in 0..2 {
+        for _ in 0..100 {
+            let _ = Problem::from(AskError::Dropped);
+            let _ = Problem::from(DurableError::Unavailable(String::new()));
+            let _ = Problem::from(umbel::agents::AgentError::Stopped);
+        }
+        tokio::time::advance(Duration::from_secs(10)).await;
+    }
+    let text = warnings.text();
+    assert_eq!(["WARN", "unsaid=99"].map(|it| text.matches(it).count()), [6, 3], "{text}");
 }
 
 #[derive(Default, Serialize, Deserialize)]

@@ -4,15 +4,20 @@
 //! write for their own types.
 
 use std::any::type_name;
+use std::cell::RefCell;
 use std::error::Error as StdError;
 use std::fmt::Display;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use tokio::time::Instant;
+use umbel_actors::__private::LogThrottle;
 use umbel_actors::live::FeedError;
 use umbel_actors::methods::{DurableError, Error};
 use umbel_actors::supervision::__private::with_causes;
 use umbel_actors::{AskError, TellError};
+#[cfg(feature = "database")]
+use umbel_database::OperationError;
 #[cfg(feature = "services")]
 use umbel_services::{CallError, Executed, Failure};
 
@@ -44,6 +49,19 @@ const INTERNAL_TYPES: &[&str] = &[
 const UNKNOWN_ENDINGS: &[&str] =
     &[" was executed is unknown", " was handled is unknown", " has taken effect is unknown"];
 
+/// Logs an outcome that an overload or an outage gives to many requests at once.
+fn warn(outcome: &'static str, why: &dyn Display) {
+    thread_local! {
+        // `From::from` has no parameter for the server.
+        static WARNED: RefCell<LogThrottle<&'static str>> =
+            const { RefCell::new(LogThrottle::new(Duration::from_secs(10))) };
+    }
+    match WARNED.with_borrow_mut(|it| it.note(outcome, Instant::now())) {
+        Some(unsaid) => tracing::warn!(%why, unsaid, "a request's call {outcome}"),
+        None => tracing::debug!(%why, "a request's call {outcome}"),
+    }
+}
+
 fn refused(why: impl Display) -> Problem {
     tracing::info!(%why, "a request's call was refused");
     Problem::new(StatusCode::CONFLICT).detail("the request was refused")
@@ -56,14 +74,14 @@ fn invalid(why: impl Display) -> Problem {
 }
 
 fn not_executed(why: impl Display) -> Problem {
-    tracing::warn!(%why, "a request's call was not executed");
+    warn("was not executed", &why);
     Problem::new(StatusCode::SERVICE_UNAVAILABLE)
         .detail("the operation was not executed: try again later")
         .retry_after(Duration::from_secs(1))
 }
 
 fn unknown(why: impl Display) -> Problem {
-    tracing::warn!(%why, "a request's call has an unknown outcome");
+    warn("has an unknown outcome", &why);
     Problem::new(StatusCode::GATEWAY_TIMEOUT)
         .detail("whether the operation was executed is unknown")
 }
@@ -175,6 +193,23 @@ impl From<Failure> for Problem {
     }
 }
 
+#[cfg(feature = "database")]
+impl From<OperationError> for Problem {
+    fn from(why: OperationError) -> Self {
+        of_operation(&why)
+    }
+}
+
+#[cfg(feature = "database")]
+fn of_operation(why: &OperationError) -> Problem {
+    match why {
+        _ if !why.is_of_availability() => Problem::internal(why),
+        OperationError::Acquire(_) | OperationError::NoAnswer { .. } => not_executed(why),
+        // `Failed` may come from `Database::run`, whose earlier statements stay committed.
+        _ => unknown(why),
+    }
+}
+
 /// Returns the problem of a call's error if `why` is one, and otherwise status 500.
 fn of_any(why: &(dyn StdError + 'static)) -> Problem {
     fn of<E>(why: &(dyn StdError + 'static)) -> Option<Problem>
@@ -182,6 +217,10 @@ fn of_any(why: &(dyn StdError + 'static)) -> Problem {
         E: StdError + Clone + Into<Problem> + 'static,
     {
         why.downcast_ref::<E>().cloned().map(Into::into)
+    }
+    #[cfg(feature = "database")]
+    if let Some(why) = why.downcast_ref::<OperationError>() {
+        return of_operation(why);
     }
     let known = [
         of::<Error>,

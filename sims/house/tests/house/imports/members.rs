@@ -89,7 +89,7 @@ pub(super) const TABLE: &[Member] = &[
     Member {
         name: "umbel-http",
         folder: "actors/support/http",
-        ours: &["umbel-actors", "umbel-services", "umbel-derive", "umbel-secret"],
+        ours: &["umbel-actors", "umbel-services", "umbel-database", "umbel-derive", "umbel-secret"],
         ours_in_tests: &[],
         others: None,
     },
