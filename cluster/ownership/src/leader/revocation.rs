@@ -43,11 +43,19 @@ pub(super) fn revoke(
     }
     let commands = table.revocations(suspects, responsive);
     if !commands.is_empty() {
-        let sessions = suspects.iter().filter_map(|id| table.sessions().get(id));
-        let nodes: Vec<_> = sessions.map(|it| it.enrolment.node.name.as_str()).collect();
+        let nodes = holders(table, &commands);
         tracing::info!(target: "umbel", ?nodes, shards = commands.len(), "durable actors move from nodes that no peer hears");
     }
     commands
+}
+
+/// Returns the incarnations that lose shards. A suspect may have lost its own long ago, and its node may run again.
+fn holders(table: &Grants, commands: &[Command]) -> BTreeSet<String> {
+    let holder = |command: &Command| match command {
+        Command::Ended { key, .. } => Some(table.holder(key)?.0.to_string()),
+        _ => None,
+    };
+    commands.iter().filter_map(holder).collect()
 }
 
 /// Returns the commands that take revocable shards from the sessions whose applications have stalled for too long.
@@ -70,4 +78,44 @@ pub(super) fn revoke_stalled(
         commands.extend(ends);
     }
     commands
+}
+
+#[cfg(test)]
+mod tests {
+    use umbel_grants::{Enrolment, Kind, Plan, Signature};
+    use umbel_protocol::{Incarnation, NodeId, Profile};
+
+    use super::*;
+
+    fn apply(table: &mut Grants, command: Command) {
+        table.apply(table.index() + 1, command).unwrap();
+    }
+
+    #[test]
+    fn a_suspect_without_shards_is_not_named_as_losing_any() {
+        let mut table = Grants::default();
+        let kind = Kind::Entities(umbel_grants::Name::new("e").unwrap(), 1);
+        let own =
+            Signature { message: "m".into(), fingerprint: 1, shape: String::new() }.revocable();
+        let [holder, earlier, taker] = ["holder", "earlier", "taker"].map(|name| {
+            let node = NodeId { name: name.parse().unwrap(), incarnation: Incarnation(1) };
+            let lease = Duration::from_secs(5);
+            let enrolment = Enrolment { node, profile: Profile::default(), lease, inbox: 0 };
+            apply(&mut table, Command::Enrol(enrolment));
+            let session = SessionId(table.index());
+            apply(&mut table, Command::Offer { session, kind: kind.clone() });
+            let labelling = table.labelling(session, &kind, &own).unwrap();
+            apply(&mut table, labelling);
+            session
+        });
+        let mut plan = Plan::default();
+        for now in [0, 60].map(Duration::from_secs) {
+            for command in plan.step(now, &table, &[holder].into()) {
+                apply(&mut table, command);
+            }
+        }
+        let commands = revoke(&table, &[holder, earlier].into(), &[taker].into());
+        let wanted = table.sessions()[&holder].enrolment.node.to_string();
+        assert_eq!(holders(&table, &commands), BTreeSet::from([wanted]));
+    }
 }

@@ -31,7 +31,7 @@ const LOSSES_MAX: usize = 1024;
 const OF_VOTER: u8 = 0;
 
 /// The first byte of a relayed packet. All others begin with the version of their format.
-const OF_RELAY: u8 = 0xFF;
+pub(super) const OF_RELAY: u8 = 0xFF;
 
 /// The connections of this node's ownership to those of the other nodes, and to itself.
 pub(crate) struct Links {

@@ -234,6 +234,11 @@ impl Roster {
         }
     }
 
+    /// Returns the leader whose best answer since `began` has come through a relay.
+    pub(crate) fn relayed_since(&self, began: Instant) -> Option<NodeName> {
+        self.detour.as_ref().filter(|it| it.at >= began).map(|it| it.path.node.clone())
+    }
+
     /// Returns the path to the leader of this node's group, and the leader's status.
     pub(crate) fn leader(&self) -> Option<(Path, &Status)> {
         let direct = self.statuses().map(|(node, status)| (node, None, status));
