@@ -104,7 +104,8 @@ pub enum MountError {
         /// The reason.
         why: &'static str,
     },
-    /// A router is already mounted at this prefix, or at one above or below it.
+    /// A router is already mounted at this prefix, or at one above or below it. Two modules get this
+    /// error only if they also have the same route, or a fallback at the same prefix.
     #[error("cannot mount {prefix}: {by} is already mounted; unmount or replace it first")]
     Taken {
         /// The prefix.
@@ -128,7 +129,7 @@ pub enum MountError {
         /// The prefix.
         prefix: String,
     },
-    /// A module already has one of the routes, or a fallback at the same prefix.
+    /// A module already has one of the routes or the fallback, and at least one of the two routers is at `/`.
     #[error("its routes conflict with those of module '{module}': {why}")]
     #[non_exhaustive]
     Conflict {

@@ -6,9 +6,9 @@ use umbel::http::axum::Router;
 use umbel::http::axum::extract::Path;
 use umbel::http::axum::http::Method;
 use umbel::http::axum::routing::{get, post};
-use umbel::http::{Bearer, Secret};
+use umbel::http::{Bearer, MountError, Secret};
 use umbel::modules::{
-    Dependents, Failure, HttpConfig, Module, ModuleContext, Registration, Runtime,
+    Dependents, Failure, HttpConfig, LoadError, Module, ModuleContext, Registration, Runtime,
 };
 
 #[derive(Clone)]
@@ -124,12 +124,30 @@ async fn a_conflict_fails_an_upgrade_and_leaves_all_routes_as_they_were() {
         (with(vec![text("/api/a/{name}", "")]), "module 'first'"),
         (with(vec![text("/readyz", "")]), "/readyz is a path of the server"),
         (with(vec![text("/c", ""), text("/c", "")]), "GET /c"),
-        (web("second", "/api", Router::new().fallback(async || ())), "fallback at /api"),
+        (web("second", "/api", Router::new().fallback(async || ())), "/api is already mounted"),
     ] {
         let why = site.0.upgrade("second", move || module.clone()).await.unwrap_err().to_string();
         assert!(why.contains("'second'") && why.contains(wanted), "{why}");
         site.expect(&[("/api/a/1", "a"), ("/api/b", "old"), ("/api/c", "rest")]).await;
     }
+}
+
+#[tokio::test]
+async fn with_the_same_route_under_overlapping_prefixes_the_prefix_is_taken() {
+    let site = Site::start([web("first", "/a/b", text("/c/d", "first"))]).await;
+    let refusal = async |prefix: &'static str, path: &'static str| match site
+        .0
+        .load(move || web("second", prefix, text(path, "second")))
+        .await
+    {
+        Err(LoadError::Mount { why, .. }) => why,
+        other => panic!("{prefix}: {other:?}"),
+    };
+    for (prefix, path) in [("/a", "/b/c/d"), ("/a/b", "/c/d"), ("/a/b/c", "/d")] {
+        let taken = MountError::Taken { prefix: prefix.into(), by: "/a/b".into() };
+        assert_eq!(refusal(prefix, path).await, taken);
+    }
+    assert!(matches!(refusal("/", "/a/b/c/d").await, MountError::Conflict { .. }));
 }
 
 #[tokio::test]

@@ -256,12 +256,19 @@ impl Entry {
 
     /// Returns an error if both entries claim the same requests.
     fn check(&self, other: &Self) -> Result<(), MountError> {
-        let conflict = |why| MountError::Conflict { module: (*other.group).into(), why };
         let (own, others) = (&*self.prefix, &*other.prefix);
+        let has_root = own == ROOT || others == ROOT;
+        let conflict = |why: String| {
+            if has_root {
+                MountError::Conflict { module: (*other.group).into(), why }
+            } else {
+                MountError::Taken { prefix: own.into(), by: others.into() }
+            }
+        };
         if own == others && self.has_fallback && other.has_fallback {
             return Err(conflict(format!("both have a fallback at {own}")));
         }
-        if own == ROOT || others == ROOT || overlap(own, others) {
+        if has_root || overlap(own, others) {
             other.index.clone().merge(&self.index).map_err(conflict)?;
         }
         Ok(())
