@@ -1,5 +1,6 @@
 //! The program as its README runs it, with a process that is killed while customers order.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,10 +9,10 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 use reqwest::{Client, StatusCode};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 use umbel::database::{Database, sqlx};
 
@@ -24,34 +25,53 @@ const CUSTOMERS: usize = 8;
 const ORDERS_EACH: usize = 4;
 const ORDERS: usize = CUSTOMERS * ORDERS_EACH;
 
-/// A process of the program. Dropping it kills the process.
+/// A run of the program. Dropping it kills all its processes.
 struct Program {
     child: Child,
-    url: String,
+    output: Lines<BufReader<ChildStdout>>,
+    /// The id and the URL of each process that serves, by its name.
+    servers: BTreeMap<String, (Pid, String)>,
 }
 
 impl Program {
-    async fn start(directory: &Path, arguments: &[&str]) -> Self {
+    async fn start(directory: &Path, arguments: &[&str], processes: usize) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_orders"));
         command.arg("--port=0").args(arguments).current_dir(directory);
         command.env("UMBEL_STATE_DIR", directory).env("UMBEL_RUN_DIR", directory.join("run"));
         command.env("RUST_LOG", "error").env_remove("ORDERS_DATABASE").env_remove("DATABASE_URL");
         command.env("UMBEL_RUNTIME_APP__SHUTDOWN_WITHIN", "110s");
-        let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
-        let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
-        loop {
-            let line = output.next_line().await.unwrap().expect("the program has ended");
-            if let Some((_, url)) = line.split_once(", and serves ") {
-                return Self { child, url: url.into() };
+        let mut child = command.stdout(Stdio::piped()).process_group(0).spawn().unwrap();
+        let output = BufReader::new(child.stdout.take().unwrap()).lines();
+        let mut program = Self { child, output, servers: BTreeMap::new() };
+        while program.servers.len() < processes {
+            let line = program.output.next_line().await.unwrap().expect("the program has ended");
+            if let [name, "is", "process", id, .., url] = line.split(' ').collect::<Vec<_>>()[..] {
+                let id = Pid::from_raw(id.trim_end_matches(',').parse().unwrap()).unwrap();
+                program.servers.insert(name.into(), (id, url.into()));
             }
         }
+        program
     }
 
-    /// Sends SIGTERM, and expects a clean exit.
+    /// Sends SIGTERM to the first process, and expects all to end.
     async fn stop(mut self) {
         let id = Pid::from_raw(self.child.id().unwrap().cast_signed()).unwrap();
         kill_process(id, Signal::TERM).unwrap();
+        // The processes share this pipe, so it is open until the last one has ended.
+        while self.output.next_line().await.unwrap().is_some() {}
         assert!(self.child.wait().await.unwrap().success());
+    }
+
+    fn urls(&self) -> Vec<String> {
+        self.servers.values().map(|(_, url)| url.clone()).collect()
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        if let Some(group) = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
     }
 }
 
@@ -65,8 +85,8 @@ struct Customers {
 }
 
 impl Customers {
-    fn of(programs: &[&Program]) -> Self {
-        let urls = Mutex::new(programs.iter().map(|it| it.url.clone()).collect());
+    fn of(program: &Program) -> Self {
+        let urls = Mutex::new(program.urls());
         let client = Client::builder().no_proxy().build().unwrap();
         Self { client, urls, requests: 0.into(), payments: 0.into() }
     }
@@ -160,13 +180,13 @@ impl Customers {
 async fn when_the_process_on_sqlite_is_killed_its_next_start_completes_each_order_once() {
     let directory = tempfile::tempdir().unwrap();
     let test = async {
-        let mut program = Program::start(directory.path(), &[]).await;
-        let customers = Customers::of(&[&program]);
+        let mut program = Program::start(directory.path(), &[], 1).await;
+        let customers = Customers::of(&program);
         let restart = async {
             customers.urls.lock().clear();
             program.child.kill().await.unwrap();
-            program = Program::start(directory.path(), &[]).await;
-            customers.urls.lock().push(program.url.clone());
+            program = Program::start(directory.path(), &[], 1).await;
+            *customers.urls.lock() = program.urls();
         };
         let database = format!("sqlite:{}", directory.path().join("orders.db").display());
         customers.buy_during(restart, &database).await;
@@ -185,15 +205,15 @@ async fn when_the_process_on_sqlite_is_killed_its_next_start_completes_each_orde
 async fn when_one_of_three_nodes_on_postgres_is_killed_the_others_complete_each_order_once() {
     let directory = tempfile::tempdir().unwrap();
     let test = async |url: &str| {
-        let start = async || Program::start(directory.path(), &["--database", url]).await;
-        let (mut first, second, third) = (start().await, start().await, start().await);
-        let customers = Customers::of(&[&first, &second, &third]);
+        let program = Program::start(directory.path(), &["--database", url], 3).await;
+        let customers = Customers::of(&program);
         let kill = async {
-            customers.urls.lock().retain(|it| *it != first.url);
-            first.child.kill().await.unwrap();
+            let (id, url) = &program.servers["orders-1"];
+            customers.urls.lock().retain(|it| it != url);
+            kill_process(*id, Signal::KILL).unwrap();
         };
         customers.buy_during(kill, url).await;
-        join(second.stop(), third.stop()).await;
+        program.stop().await;
     };
     with_database(async |url| timeout(TIMEOUT, test(url)).await.unwrap()).await;
 }
