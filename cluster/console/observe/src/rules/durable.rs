@@ -100,7 +100,8 @@ fn failing(
             count(*failing, "message")
         ))
         .consequence(
-            "Each is tried again after a pause, and becomes a dead letter after its last attempt.",
+            "Each is tried again after a pause, and becomes a dead letter after its last attempt. \
+             A refused tick is replaced by the next one instead, unless its kind catches up.",
         )
         .next("Remove the cause of the error. The next attempts then succeed by themselves.");
     Some(finding)
