@@ -1,22 +1,25 @@
 //! A whole test in one call: many seeds, the reduction of a failure, and a summary.
 
 mod kept;
+mod progress;
 mod summary;
 mod ticker;
 
 use std::io::Write;
 use std::panic::Location;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::OnceLock;
 use std::time::Duration;
 use std::{env, fs, thread};
 
 use parking_lot::Mutex;
 
+use self::progress::Progress;
 use self::summary::Summary;
 use crate::ambient::in_force;
 use crate::assertions::add_panic_hook;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, Violation};
+use crate::plan::Plan;
 use crate::shrink::shrink;
 use crate::twice::Take;
 use crate::world::World;
@@ -34,6 +37,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(20);
 /// It runs the failures that earlier calls have kept in `umbel-failures/`, then [100 seeds](World::seeds) on
 /// all processors, and one of them twice. Each panic of the program fails its run, unless it is
 /// [allowed](World::allow_panics). It prints its progress every 20 s, and at the end what no seed has exercised.
+/// A failure is printed and kept at once, and then reduced.
 ///
 /// | variable | effect |
 /// |---|---|
@@ -112,13 +116,10 @@ impl Test {
         in_force().map_err(|why| why.to_string())?;
         let hook = add_panic_hook();
         let test = thread::current().name().unwrap_or("main").to_owned();
-        let done = AtomicU64::new(0);
+        let progress = Mutex::new(Progress::Starting);
         let seeds = self.seeds.unwrap_or_else(|| build(World::new(0)).checked().seeds);
         let report = |elapsed: Duration| {
-            let progress = match self.seed {
-                Some(seed) => format!("seed {seed} is still running"),
-                None => format!("{} of {seeds} seeds have run", done.load(Ordering::Relaxed)),
-            };
+            let progress = progress.lock().to_string();
             let hint = if cfg!(debug_assertions) { "; `--release` is faster" } else { "" };
             // Cargo holds `eprintln!` back until the test has ended.
             let _ = writeln!(
@@ -128,7 +129,7 @@ impl Test {
             );
         };
         let summary =
-            ticker::during(PROGRESS_EVERY, report, || self.run_seeds(build, seeds, &done))?;
+            ticker::during(PROGRESS_EVERY, report, || self.run_seeds(build, seeds, &progress))?;
         let replaced = "FAIL: the panic hook was replaced, so panics were missed: let yours call the one from `take_hook`";
         hook.upgrade().map(|_| summary).ok_or(replaced.into())
     }
@@ -137,65 +138,126 @@ impl Test {
         &self,
         build: &(dyn Fn(World) -> World + Sync),
         seeds: u64,
-        done: &AtomicU64,
+        progress: &Mutex<Progress>,
     ) -> Result<String, String> {
         let world = |seed| build(World::new(seed)).checked();
         if world(1).seed != 1 || world(0).seed != 0 {
             return Err("all seeds would be equal: build on the world that `check` passes".into());
         }
+        let judge = |world: &World| {
+            let outcome = world.run_once();
+            if outcome.ok {
+                return Ok(());
+            }
+            let unreduced = self.announce(world, &outcome);
+            Err(self.reduce(world, outcome, unreduced, progress))
+        };
         for (seed, plan) in self.kept.as_deref().map(kept::read).transpose()?.unwrap_or_default() {
+            *progress.lock() = Progress::Kept(seed);
             match world(seed).with_kept(plan) {
                 _ if self.seed.is_some_and(|it| it != seed) => {}
-                Some(world) => self.judge(&world, world.run_once())?,
+                Some(world) => judge(&world)?,
                 None => println!(
                     "a kept failure of seed {seed} does not fit this world, and is skipped"
                 ),
             }
         }
         if let Some(seed) = self.seed {
+            *progress.lock() = Progress::Only(seed);
             // The first run of a process also fills the statics of libraries, so it can differ.
             let world = world(seed);
-            (0..2).try_for_each(|_| self.judge(&world, world.run_once()))?;
+            (0..2).try_for_each(|_| judge(&world))?;
             return Ok(format!("seed {seed} passed{}", self.write_trace(&world)));
         }
         if seeds == 0 {
             return Err("a test needs at least one seed".into());
         }
-        let (summary, failed) = sweep(seeds, &world, done);
+        *progress.lock() = Progress::Seeds { done: 0, all: seeds };
+        let unreduced = OnceLock::new();
+        let (summary, failed) = sweep(seeds, &world, &|world, outcome| {
+            if outcome.ok {
+                progress.lock().count();
+            } else {
+                unreduced.get_or_init(|| {
+                    *progress.lock() = Progress::Failed(outcome.seed);
+                    self.announce(world, outcome)
+                });
+            }
+        });
         if let Some(failed) = failed {
-            self.judge(&world(failed.seed), failed)?;
+            let unreduced = unreduced.into_inner().flatten();
+            return Err(self.reduce(&world(failed.seed), failed, unreduced, progress));
         }
+        *progress.lock() = Progress::Repeating;
         match world(0).run_twice() {
             repeated if repeated.ok => summary.verdict(),
             repeated => Err(repeated.to_string()),
         }
     }
 
-    /// Reduces, keeps and reports a run that has failed.
-    fn judge(&self, world: &World, outcome: Outcome) -> Result<(), String> {
-        if outcome.ok {
-            return Ok(());
+    /// Keeps and prints a failure before its reduction, during which the test may be ended.
+    ///
+    /// Returns the seed and the plan, if they are new in the file.
+    fn announce(&self, world: &World, failed: &Outcome) -> Option<(u64, Plan)> {
+        world.admits().ok()?;
+        let Violation { invariant, at_seconds, what } = failed.violations.first()?;
+        let (seed, plan) = (failed.seed, failed.plan());
+        let mut is_new = false;
+        let kept = self.keep(world, |path| {
+            is_new = kept::add(path, seed, &plan)?;
+            Ok(())
+        });
+        // Cargo holds `eprintln!` back until the test has ended.
+        let _ = writeln!(
+            std::io::stderr(),
+            "seed {seed} violates {invariant} at {at_seconds:.3} s: {what}\n{}{kept}",
+            self.replay(seed)
+        );
+        is_new.then_some((seed, plan))
+    }
+
+    /// Reduces a failure, keeps it instead of `unreduced`, and returns its report.
+    fn reduce(
+        &self,
+        world: &World,
+        outcome: Outcome,
+        unreduced: Option<(u64, Plan)>,
+        progress: &Mutex<Progress>,
+    ) -> String {
+        if let Err(why) = world.admits() {
+            return why.to_string();
         }
-        world.admits().map_err(|why| why.to_string())?;
-        // Cargo holds `eprintln!` back, and the test may be ended before the reduction is done.
+        *progress.lock() = Progress::Reducing(outcome.seed);
         let _ =
             writeln!(std::io::stderr(), "seed {} has failed, and is being reduced", outcome.seed);
         let smallest = shrink(world, outcome);
         let (seed, plan, text) = (smallest.seed, smallest.plan(), smallest.to_string());
         let story = text.rsplit_once("\nreplay: ").map_or(&*text, |(story, _)| story);
-        let kept =
-            self.kept.as_ref().filter(|_| world.draws_faults()).map(|path| {
-                match kept::add(path, seed, &plan) {
-                    Ok(()) => format!("\nkept in {}: commit that file", path.display()),
-                    Err(why) => format!("\nnot kept: {why}"),
-                }
-            });
+        let kept = self.keep(world, |path| {
+            kept::add(path, seed, &plan)?;
+            if let Some(unreduced) = unreduced.filter(|it| it.0 != seed || it.1 != plan) {
+                // A line that stays only costs a run.
+                let _ = kept::remove(path, &unreduced);
+            }
+            Ok(())
+        });
         let trace = self.write_trace(&world.clone().plan(plan));
-        Err(format!(
-            "{story}\nreplay: UMBEL_SEED={seed} {}{trace}{}",
-            self.command,
-            kept.unwrap_or_default()
-        ))
+        format!("{story}\n{}{trace}{kept}", self.replay(seed))
+    }
+
+    fn replay(&self, seed: u64) -> String {
+        format!("replay: UMBEL_SEED={seed} {}", self.command)
+    }
+
+    /// Writes the file of the kept failures, if this world has one, and returns a line about it.
+    fn keep(&self, world: &World, write: impl FnOnce(&Path) -> Result<(), String>) -> String {
+        let Some(path) = self.kept.as_deref().filter(|_| world.draws_faults()) else {
+            return String::new();
+        };
+        match write(path) {
+            Ok(()) => format!("\nkept in {}: commit that file", path.display()),
+            Err(why) => format!("\nnot kept: {why}"),
+        }
     }
 
     /// Writes the file for Perfetto, and returns a line about it.
@@ -214,15 +276,16 @@ impl Test {
 fn sweep(
     seeds: u64,
     world: &(dyn Fn(u64) -> World + Sync),
-    done: &AtomicU64,
+    after_each: &(dyn Fn(&World, &Outcome) + Sync),
 ) -> (Summary, Option<Outcome>) {
     let (left, summary) = (Mutex::new(0..seeds), Mutex::new(Summary::default()));
     let work = || {
         let failed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             std::iter::from_fn(|| left.lock().next()).find_map(|seed| {
-                let (outcome, seen) = world(seed).take(Take::First);
+                let world = world(seed);
+                let (outcome, seen) = world.take(Take::First);
                 summary.lock().add(seen);
-                done.fetch_add(1, Ordering::Relaxed);
+                after_each(&world, &outcome);
                 (!outcome.ok).then_some(outcome)
             })
         }));

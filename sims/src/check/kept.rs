@@ -22,10 +22,10 @@ pub(super) fn read(path: &Path) -> Result<Vec<(u64, Plan)>, String> {
     parse(&text(path)?).map_err(|why| format!("{}, {why}", path.display()))
 }
 
-/// Appends a failure, unless the file has it.
-pub(super) fn add(path: &Path, seed: u64, plan: &Plan) -> Result<(), String> {
+/// Appends a failure, unless the file has it. Returns whether it is new.
+pub(super) fn add(path: &Path, seed: u64, plan: &Plan) -> Result<bool, String> {
     if read(path)?.contains(&(seed, plan.clone())) {
-        return Ok(());
+        return Ok(false);
     }
     let gap = if text(path)?.ends_with(|last| last != '\n') { "\n" } else { "" };
     let append = || {
@@ -37,7 +37,20 @@ pub(super) fn add(path: &Path, seed: u64, plan: &Plan) -> Result<(), String> {
             .open(path)?
             .write_all(format!("{gap}{line}\n").as_bytes())
     };
-    append().map_err(|why| format!("cannot write {}: {why}", path.display()))
+    append().map(|()| true).map_err(|why| format!("cannot write {}: {why}", path.display()))
+}
+
+/// Removes a failure, and leaves the other lines as they are.
+pub(super) fn remove(path: &Path, failure: &(u64, Plan)) -> Result<(), String> {
+    let others: String = text(path)?
+        .split_inclusive('\n')
+        .filter(|line| !parse(line).is_ok_and(|it| it.contains(failure)))
+        .collect();
+    // An interruption must not lose the other failures.
+    let next = path.with_extension("tmp");
+    fs::write(&next, others)
+        .and_then(|()| fs::rename(&next, path))
+        .map_err(|why| format!("cannot write {}: {why}", path.display()))
 }
 
 fn text(path: &Path) -> Result<String, String> {

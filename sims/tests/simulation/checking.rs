@@ -105,6 +105,22 @@ fn a_failure_is_found_told_kept_and_replayed() {
 }
 
 #[test]
+fn a_check_that_is_interrupted_before_the_reduction_has_kept_its_failure() {
+    let kept = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"))
+        .join(format!("interrupted-{}.jsonl", std::process::id()));
+    let test = Test { kept: Some(kept.clone()), ..Test::default() };
+    // The reduction begins with a new world.
+    let interrupted = |world| {
+        assert!(!kept.exists(), "interrupted");
+        shop(world)
+    };
+    std::panic::catch_unwind(|| test.run(&interrupted)).unwrap_err();
+    let only_kept = Test { seeds: Some(0), ..test };
+    assert!(only_kept.run(&shop).unwrap_err().contains("a sale was made twice"));
+    std::fs::remove_file(kept).unwrap();
+}
+
+#[test]
 fn an_effect_of_a_durable_turn_that_runs_twice_is_found_and_the_report_says_why() {
     thread_local!(static SENT: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
 
