@@ -12,7 +12,7 @@ use {umbel_actors::System, umbel_durable::Durables, umbel_durable_sql::SqlStore}
 
 use crate::closing::Closing;
 use crate::error::AppError;
-use crate::log::waiting_for;
+use crate::progress::Progress;
 use crate::settings::{Deployment, Settings};
 
 /// Interval at which a start asks a read-only server again.
@@ -28,7 +28,11 @@ pub(crate) struct Data {
 }
 
 impl Data {
-    pub(crate) async fn open(settings: &Settings, closing: &Closing) -> Result<Self, AppError> {
+    pub(crate) async fn open(
+        settings: &Settings,
+        closing: &Closing,
+        progress: &Progress,
+    ) -> Result<Self, AppError> {
         let config = settings.database();
         let is_absent = config.is_none();
         let mut config = config.unwrap_or_else(|| DatabaseConfig::new(DatabaseUrl::memory()));
@@ -62,7 +66,8 @@ impl Data {
                 is_absent,
             })
         };
-        waiting_for(|| format!("the database {}", config.url), opening).await
+        let what = format!("the database {}", config.url);
+        progress.waiting_for(move || what.clone(), opening).await
     }
 
     /// Starts the durable actors if they need no ownership. The lock of SQLite's file then refuses a second process.

@@ -39,6 +39,7 @@ mod own_module;
 mod owned;
 mod presence;
 mod process;
+mod progress;
 #[cfg(feature = "durable")]
 mod projections;
 mod register;

@@ -2,10 +2,7 @@
 
 use std::env;
 use std::io::{IsTerminal, stderr};
-use std::pin::pin;
-use std::time::Duration;
 
-use tokio::time::timeout;
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::{FilterExt, filter_fn};
@@ -15,9 +12,6 @@ use tracing_subscriber::{EnvFilter, Layer, Registry};
 use crate::closing::Closing;
 use crate::error::AppError;
 use crate::settings::{Place, Settings};
-
-/// Interval at which a start logs what it waits for.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Installs the log, and the export of traces if that is configured. A subscriber of the program stays in force.
 #[cfg_attr(
@@ -63,15 +57,4 @@ pub(crate) fn has_collector(settings: &Settings) -> bool {
         && (is_set("OTEL_EXPORTER_OTLP_ENDPOINT")
             || is_set("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT")
             || env::var("OTEL_TRACES_EXPORTER").is_ok_and(|it| it == "otlp"))
-}
-
-/// Awaits a step of the start, and names it in the log while it takes long.
-pub(crate) async fn waiting_for<T>(what: impl Fn() -> String, step: impl Future<Output = T>) -> T {
-    let mut step = pin!(step);
-    loop {
-        match timeout(PROGRESS_INTERVAL, &mut step).await {
-            Ok(done) => return done,
-            Err(_) => tracing::warn!(target: "umbel", "the start waits for {}", what()),
-        }
-    }
 }

@@ -16,8 +16,8 @@ use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
 use self::slot::{Neighbours, Slot};
 use crate::closing::Closing;
 use crate::error::AppError;
-use crate::log::waiting_for;
 use crate::process::{Cause, Process, Running, start_system, without_signals};
+use crate::progress::Progress;
 use crate::settings::{Deployment, Place, Settings};
 
 /// Pods that start together enter DNS one after the other, so it is asked often.
@@ -225,8 +225,10 @@ pub(crate) fn warn_of_missing_epochs(process: &Process, settings: &Settings) {
 pub(crate) async fn start_ownership(
     process: &Process,
     settings: &Settings,
+    progress: &Progress,
     shared_log: impl FnOnce(OwnershipBuilder) -> OwnershipBuilder,
 ) -> Result<Ownership, AppError> {
+    progress.begin(|| "its lease".to_owned());
     let is_alone = settings.deployment == Deployment::Alone;
     let mut voters = settings.cluster.voters.clone();
     // The lock on a disk proves that the previous process has ended, so a restart waits for no lease.
@@ -268,7 +270,7 @@ pub(crate) async fn start_ownership(
         return starting.await.map_err(AppError::start);
     }
     let what = || "the end of the process that has used this database last".to_owned();
-    waiting_for(what, starting).await.map_err(|why| match why {
+    progress.waiting_for(what, starting).await.map_err(|why| match why {
         StartError::NoQuorum { waited, .. } => AppError::Start(format!(
             "for {waited:?}, the database was away or in use by another process; stop that process first, or give both `cluster.certificates`"
         )),

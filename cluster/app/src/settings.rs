@@ -82,6 +82,7 @@ impl Settings {
         };
         let app = config.app.clone().unwrap_or_default();
         let cluster = config.cluster.clone().unwrap_or_default();
+        check_times(&cluster)?;
         let deployment = match (app.mode, &place) {
             (_, Place::Simulated(_)) => Deployment::Cluster,
             (Some(Mode::Development), _) => Deployment::Development,
@@ -259,6 +260,21 @@ impl Settings {
             (Place::Process, _) => vec![loopback(8080)],
         }
     }
+}
+
+/// Refuses times that the ownership would change, or would refuse only after the database has been opened.
+fn check_times(cluster: &ClusterSection) -> Result<(), AppError> {
+    for (key, time, min, max) in
+        [("lease", cluster.lease, 1, 60), ("move_within", cluster.move_within, 2, 3600)]
+    {
+        let allowed = Duration::from_secs(min)..=Duration::from_secs(max);
+        if let Some(time) = time.filter(|it| !allowed.contains(it)) {
+            return Err(AppError::Start(format!(
+                "`cluster.{key}` is {time:?}: it must be from {min}s to {max}s"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Reads the file and the environment. `DATABASE_URL` and `PORT` only complete a configuration that the program gives.

@@ -12,9 +12,10 @@ use crate::builder::{AppBuilder, RuntimeChange};
 use crate::closing::Closing;
 use crate::end;
 use crate::error::AppError;
-use crate::log::{self, waiting_for};
+use crate::log;
 use crate::own_module::OwnModule;
 use crate::process::{Process, Running};
+use crate::progress::Progress;
 use crate::settings::{Place, Settings};
 
 /// The default time for a load balancer to notice that a node of a cluster is unready, as for a pod.
@@ -89,9 +90,10 @@ async fn start(
     #[cfg(not(feature = "ownership"))]
     let (process, running) = Process::start(&settings);
     process.system.add_staged(Arc::<Closing>::downgrade(closing));
+    let progress = Progress::publish(&process.system);
     let parts = Box::pin(async {
-        let app = assemble(&settings, &process, closing).await?;
-        start_modules(&app, builder.own, builder.runtime).await?;
+        let app = assemble(&settings, &process, closing, &progress).await?;
+        start_modules(&app, builder.own, builder.runtime, &progress).await?;
         Ok(app)
     });
     let started = tokio::select! {
@@ -103,6 +105,7 @@ async fn start(
     };
     match started {
         Ok(app) => {
+            drop(progress);
             announce(&app);
             Ok((app, running))
         }
@@ -118,19 +121,24 @@ async fn start(
 }
 
 /// Starts the parts below the modules.
+#[cfg_attr(
+    not(any(feature = "database", feature = "ownership")),
+    expect(unused_variables, reason = "no part waits")
+)]
 async fn assemble(
     settings: &Arc<Settings>,
     process: &Process,
     closing: &Closing,
+    progress: &Progress,
 ) -> Result<App, AppError> {
     #[cfg(all(feature = "database", feature = "ownership"))]
     crate::node::warn_of_missing_epochs(process, settings);
     #[cfg(feature = "database")]
-    let data = crate::database::Data::open(settings, closing).await?;
+    let data = crate::database::Data::open(settings, closing, progress).await?;
     #[cfg(all(feature = "database", feature = "ownership"))]
     if let Some(members) = &process.members {
         let entering = members.enter(&process.node, &data.database, closing);
-        waiting_for(|| "the table umbel_member".to_owned(), entering).await?;
+        progress.waiting_for(|| "the table umbel_member".to_owned(), entering).await?;
     }
     #[cfg(feature = "durable")]
     let local = data.local_durables(settings, &process.system).await?;
@@ -142,8 +150,10 @@ async fn assemble(
         };
         #[cfg(not(feature = "durable"))]
         let shared_log = std::convert::identity;
-        crate::node::start_ownership(process, settings, shared_log).await?
+        crate::node::start_ownership(process, settings, progress, shared_log).await?
     };
+    #[cfg(feature = "durable")]
+    progress.begin(|| "the durable actors".to_owned());
     #[cfg(feature = "durable")]
     let durables = match local {
         Some(durables) => durables,
@@ -190,6 +200,7 @@ async fn start_modules(
     app: &App,
     mut own: OwnModule,
     changes: Vec<RuntimeChange>,
+    progress: &Progress,
 ) -> Result<(), AppError> {
     let mut config = app.0.settings.config.clone();
     let mut runtime = runtime_of(app);
@@ -212,8 +223,9 @@ async fn start_modules(
         )));
     }
     let order: Vec<_> = plan.order().map(str::to_owned).collect();
-    let pending = || {
-        let views = app.0.runtime.get().map(Runtime::modules).unwrap_or_default();
+    let published = app.0.runtime.clone();
+    let pending = move || {
+        let views = published.get().map(Runtime::modules).unwrap_or_default();
         let runs = |name: &str| {
             views
                 .iter()
@@ -224,7 +236,7 @@ async fn start_modules(
             .find(|name| !runs(name))
             .map_or("the modules".to_owned(), |name| format!("module '{name}'"))
     };
-    waiting_for(pending, plan.start()).await.map(drop).map_err(AppError::start)
+    progress.waiting_for(pending, plan.start()).await.map(drop).map_err(AppError::start)
 }
 
 /// Returns a runtime on the application's parts, without modules.

@@ -255,7 +255,9 @@ async fn a_wrong_setting_ends_the_start_with_one_line_that_names_it() {
         ("cluster = { certificates = 'x', listen = '127.0.0.1:0', voters = ['a'] }", "tls.crt"),
         ("cluster.non_voting = true", "cluster.voters"),
         ("cluster.node = '../a'", "cluster.node"),
-        ("cluster.lease = '1h'", "lease"),
+        ("cluster.lease = '1h'", "`cluster.lease`"),
+        ("cluster.move_within = '1s'", "`cluster.move_within`"),
+        ("cluster.move_within = '2h'", "`cluster.move_within`"),
         ("http.listen = '[::]:0'", "loopback"),
     ] {
         let folder = tempdir().unwrap();
@@ -309,6 +311,28 @@ async fn a_failed_or_abandoned_start_leaves_nothing_running() {
         app = apps.recv() => app.unwrap(),
     };
     until(LONG, "the database is closed", async || app.database().is_closed()).await;
+}
+
+#[tokio::test]
+async fn while_a_module_starts_the_status_of_each_node_names_it() {
+    let folder = tempdir().unwrap();
+    let builder = || shop(folder.path(), "cluster.lease = '30s'");
+    let status =
+        async |app: &App| app.node().observer().unwrap().ask(r#"{"v":1,"get":"status"}"#).await;
+    let ready = builder().start().await.unwrap();
+    assert!(!status(&ready).await.contains("is starting"));
+    let (sender, mut apps) = tokio::sync::mpsc::channel(1);
+    let reported = async {
+        let stuck: App = apps.recv().await.unwrap();
+        let title = "shop-2 is starting, and waits for module 'stuck'.";
+        let answer = status(&stuck).await;
+        assert!(answer.contains(title), "{answer}");
+        until(LONG, "the peer reports it", async || status(&ready).await.contains(title)).await;
+    };
+    tokio::select! {
+        started = builder().module(move || Stuck(sender.clone(), None)).start() => panic!("{started:?}"),
+        () = reported => {}
+    }
 }
 
 #[tokio::test]

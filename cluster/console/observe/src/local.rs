@@ -101,8 +101,17 @@ impl Observer {
             rates: state.history.rates(seconds),
             ..member(&peering.view.me, &self.profile)
         };
-        let (attention, pass) = (state.findings.clone(), state.pass.clone());
+        let (mut attention, pass) = (state.findings.clone(), state.pass.clone());
         drop(state);
+        // A rollout asks as soon as the node is linked, so this rule cannot wait for two samples.
+        attention.retain(|it| it.rule != "starting");
+        for (kind, view) in self.system.views().into_iter().filter(|it| it.0 == "cluster") {
+            for trouble in view.troubles().into_iter().filter(|it| it.rule == "starting") {
+                let mut finding = crate::rules::trouble(&self.me, kind, trouble);
+                finding.since = me.since;
+                attention.push(finding);
+            }
+        }
         Data {
             story,
             attention,

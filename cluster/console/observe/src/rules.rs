@@ -29,7 +29,7 @@ pub(crate) const COUNTED_MAX: usize = 100;
 const UNLISTED: &str = " This node has at least";
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 47] = [
+pub(crate) const NAMES: [&str; 48] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -45,6 +45,7 @@ pub(crate) const NAMES: [&str; 47] = [
     "runtime_hung",
     "links_refused",
     "alone",
+    "starting",
     "certificate",
     "mixed_versions",
     "mailbox_full",
