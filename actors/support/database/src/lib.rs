@@ -122,6 +122,7 @@ mod operation;
 mod options;
 mod pool;
 mod pools;
+mod run_refusal;
 mod session;
 mod transaction;
 mod url;

@@ -11,6 +11,7 @@ use crate::database::{AcquireError, Database};
 use crate::driver::Driver;
 use crate::driver_error;
 use crate::options::millis;
+use crate::run_refusal::RunRefusal;
 use crate::transaction::Begun;
 use crate::url::DatabaseKind;
 
@@ -28,8 +29,8 @@ pub enum OperationError {
         /// The deadline.
         waited: Duration,
     },
-    /// A statement or the commit failed, and was rolled back.
-    #[error("{0}; nothing was written")]
+    /// A statement or the commit failed, and was rolled back. Earlier statements of a `run` stay committed.
+    #[error("{0}; {effect}", effect = effect_of(.0))]
     Failed(#[from] sqlx::Error),
     /// A commit was sent, or a statement outside a transaction, and no valid answer arrived. A write
     /// may have taken effect, or may still do so. Repeat it only if it is idempotent.
@@ -166,7 +167,12 @@ impl Database {
             loan.flush().await.map(|()| value)
         };
         let outcome = self.in_time(self.options().operation_within, operation).await;
-        outcome.flatten().map_err(OperationError::of_commit)
+        outcome.flatten().map_err(|why| match OperationError::of_commit(why) {
+            OperationError::Failed(sqlx::Error::Database(why)) => {
+                OperationError::Failed(sqlx::Error::Database(Box::new(RunRefusal(why))))
+            }
+            why => why,
+        })
     }
 
     /// Waits for `work`, on PostgreSQL for at most `within`. A missed deadline is counted and logged.
@@ -183,6 +189,15 @@ impl Database {
             self.count_unanswered();
             driver_error::no_answer(within)
         })
+    }
+}
+
+/// Describes what a failed operation has left in the database.
+fn effect_of(why: &sqlx::Error) -> &'static str {
+    if RunRefusal::is_in(why) {
+        "earlier statements may have taken effect"
+    } else {
+        "nothing was written"
     }
 }
 

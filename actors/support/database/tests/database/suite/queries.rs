@@ -199,8 +199,20 @@ async fn an_operation_commits_only_if_its_work_succeeds(database: &Database) {
         });
         work.await
     };
-    assert!(matches!(both(50, 50).await, Err(OperationError::Failed(_))));
+    let why: OperationError = both(50, 50).await.unwrap_err();
+    assert!(matches!(why, OperationError::Failed(_)));
+    assert!(why.to_string().ends_with("; nothing was written"), "{why}");
     assert_eq!(both(50, 51).await.unwrap(), 1);
     let again = database.run(async |it| insert(51).execute(it).await).await;
     assert!(matches!(again, Err(OperationError::Failed(_))), "{again:?}");
+    let twice = database.run(async |it| {
+        insert(52).execute(&mut *it).await?;
+        insert(52).execute(it).await
+    });
+    let why = twice.await.unwrap_err();
+    assert!(why.to_string().ends_with("; earlier statements may have taken effect"), "{why}");
+    let OperationError::Failed(sqlx::Error::Database(why)) = why else { panic!("no refusal") };
+    assert!(why.is_unique_violation());
+    let is_sqlite = why.try_downcast_ref::<sqlx::sqlite::SqliteError>().is_some();
+    assert!(is_sqlite || why.try_downcast::<sqlx::postgres::PgDatabaseError>().is_ok());
 }
