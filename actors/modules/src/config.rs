@@ -137,6 +137,9 @@ pub struct DatabaseConfig {
     /// Maximum time to wait while another connection writes. Only for SQLite.
     #[serde(default, deserialize_with = "optional_duration")]
     pub busy_within: Option<Duration>,
+    /// Maximum time that a statement may run. Only for PostgreSQL, without PgBouncer.
+    #[serde(default, deserialize_with = "optional_duration")]
+    pub statement_within: Option<Duration>,
     /// Deadline of `Database::transact` and `Database::run`. Only for PostgreSQL.
     #[serde(default, deserialize_with = "optional_duration")]
     pub operation_within: Option<Duration>,
@@ -253,6 +256,7 @@ impl DatabaseConfig {
             idle_max: None,
             age_max: None,
             busy_within: None,
+            statement_within: None,
             operation_within: None,
             transaction_idle_max: None,
             lock_within: None,
@@ -273,6 +277,7 @@ impl DatabaseConfig {
         set(&mut options.idle_max, self.idle_max);
         set(&mut options.age_max, self.age_max);
         set(&mut options.busy_within, self.busy_within);
+        options.statement_within = self.statement_within;
         set(&mut options.operation_within, self.operation_within);
         options.transaction_idle_max = self.transaction_idle_max;
         options.lock_within = self.lock_within;

@@ -341,6 +341,7 @@ fn the_connection_pool_and_the_http_server_can_be_configured() {
 url = 'sqlite:shop.db'
 connections_max = 20
 idle_max = '5m'
+statement_within = '30s'
 [http]
 listen = '127.0.0.1:0'
 connections = 100
@@ -350,6 +351,7 @@ shutdown_delay = '0s'
     let config = parse(ConfigFormat::Toml, text, &[]).unwrap();
     let (database, http) = (config.database.unwrap(), config.http.unwrap());
     assert_eq!(database.connections_max.unwrap().get(), 20);
+    assert_eq!(database.options().statement_within, Some(Duration::from_secs(30)));
     assert_eq!(database.idle_max, Some(Duration::from_secs(300)));
     assert_eq!(http.connections.unwrap().get(), 100);
     assert_eq!(http.deadline, Some(Duration::from_secs(90)));
