@@ -93,8 +93,8 @@ async fn readiness(runtime: Weak<Shared>, so_far: Readiness) -> Readiness {
     }
     #[cfg(feature = "database")]
     if let Some(database) = runtime.resources.database.get() {
-        let health = database.health().await;
-        readiness = readiness.part("database", health.map(drop).map_err(|why| why.to_string()));
+        let health = database.ping().await;
+        readiness = readiness.part("database", health.map_err(|why| why.to_string()));
     }
     readiness
 }

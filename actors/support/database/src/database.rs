@@ -9,7 +9,7 @@ use sqlx::pool::PoolConnection;
 use sqlx::{Any, AnyConnection, AnyPool, Connection, PgPool, Pool};
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use umbel_derive::DebugAsDisplay;
 
 use crate::driver::Driver;
@@ -43,6 +43,8 @@ pub struct Database {
     schema: Arc<Mutex<String>>,
     /// Number of operations that have missed their deadline.
     unanswered: Arc<AtomicU64>,
+    /// The time of the last answer on the extra connection of [`Self::ping`]. The lock allows one such connection.
+    pub(crate) pinged: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
 /// Error returned when no connection is available. Nothing was done.
@@ -145,6 +147,7 @@ impl Database {
             file_permits: Arc::new(Semaphore::new(1)),
             schema: Arc::default(),
             unanswered,
+            pinged: Arc::default(),
         })
     }
 

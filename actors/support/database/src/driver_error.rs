@@ -23,6 +23,11 @@ pub(crate) fn is_lock_timeout(why: &sqlx::Error) -> bool {
     state(why).as_deref() == Some("55P03")
 }
 
+/// Returns whether the server has no free connection: `too_many_connections`, 53300.
+pub(crate) fn is_server_full(why: &sqlx::Error) -> bool {
+    state(why).as_deref() == Some("53300")
+}
+
 /// Returns whether the user lacks a privilege: `insufficient_privilege`, 42501.
 pub(crate) fn is_permission_denied(why: &sqlx::Error) -> bool {
     state(why).as_deref() == Some("42501")

@@ -1,14 +1,19 @@
 //! Health checks of a database.
 
+use std::pin::pin;
 use std::time::Duration;
 
-use sqlx::Executor;
+use sqlx::{Any, AnyConnection, Connection, Executor};
 use thiserror::Error;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use umbel_derive::DebugAsDisplay;
 
 use crate::database::{AcquireError, Database};
+use crate::driver_error;
 use crate::open::probe_query;
+use crate::pool::check_writable;
+use crate::pools::in_use;
+use crate::url::DatabaseKind;
 
 /// The result of a successful health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +54,8 @@ impl Database {
     ///
     /// The query only reads. On SQLite it therefore succeeds while another connection writes, and
     /// fails if the file cannot be read.
+    ///
+    /// The check also fails if the pool stays full. For readiness, use [`ping`](Self::ping).
     pub async fn health(&self) -> Result<Health, HealthError> {
         let began = Instant::now();
         let waited = self.options().health_within;
@@ -69,5 +76,58 @@ impl Database {
             idle: u32::try_from(self.pool().num_idle()).unwrap_or(u32::MAX),
             unanswered: self.unanswered(),
         })
+    }
+
+    /// Checks whether the database responds, within [`health_within`](crate::DatabaseOptions::health_within).
+    ///
+    /// Unlike [`health`](Self::health), it accepts a full pool. It then asks PostgreSQL on one extra
+    /// connection, and closes it again. SQLite with a full pool passes without a query.
+    pub async fn ping(&self) -> Result<(), HealthError> {
+        let waited = self.options().health_within;
+        let began = Instant::now();
+        if let Some(health) = self.health_unless_full().await {
+            return health.map(drop);
+        }
+        if self.kind() == DatabaseKind::Sqlite {
+            return Ok(());
+        }
+        let answer = timeout_at(began + waited, self.ping_outside_pool(began)).await;
+        answer.map_err(|_| HealthError::NoAnswer { waited })?.map_err(HealthError::Unwell)
+    }
+
+    /// Returns `None` soon after the pool is full, which leaves time for another check.
+    async fn health_unless_full(&self) -> Option<Result<Health, HealthError>> {
+        let mut health = pin!(self.health());
+        loop {
+            match timeout(self.options().health_within / 20, &mut health).await {
+                Ok(Err(HealthError::Acquire(AcquireError::Exhausted { .. }))) => return None,
+                Ok(health) => return Some(health),
+                Err(_) if in_use(self.pool()) >= self.options().connections_max => return None,
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Asks the server on a new connection, unless another caller has got an answer since `began`.
+    async fn ping_outside_pool(&self, began: Instant) -> Result<(), sqlx::Error> {
+        let mut pinged = self.pinged.lock().await;
+        if pinged.is_some_and(|at| at > began) {
+            return Ok(());
+        }
+        let connect = self.pool().connect_options();
+        match AnyConnection::connect_with(&connect).await {
+            Ok(mut connection) => {
+                if self.url().hosts().is_some() {
+                    check_writable::<Any>(&mut connection).await?;
+                }
+                connection.fetch_one(probe_query(self.kind())).await?;
+                let _ = connection.close().await;
+            }
+            // This refusal is an answer. The server may have room for exactly the pool.
+            Err(why) if driver_error::is_server_full(&why) => {}
+            Err(why) => return Err(why),
+        }
+        *pinged = Some(Instant::now());
+        Ok(())
     }
 }

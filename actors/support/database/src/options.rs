@@ -26,6 +26,7 @@ pub struct DatabaseOptions {
     /// one. SQLite allows one writer at a time, whatever this number is. Default: 10, as in sqlx.
     ///
     /// The pool of [`Database::postgres`](crate::Database::postgres) can open as many again.
+    /// While the pool is full, [`Database::ping`](crate::Database::ping) briefly opens one more.
     pub connections_max: u32,
     /// Maximum time to wait for a connection, including the time to open a new one. Default: 5 s.
     pub acquire_within: Duration,

@@ -83,6 +83,23 @@ async fn opening_waits_for_a_server_that_starts_but_not_for_one_that_refuses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn with_a_full_pool_a_ping_fails_only_if_the_server_hangs_or_stops() {
+    let Some(mut server) = Server::start() else { return };
+    let mut options = options(&server.url("postgres"));
+    options.connections_max = 1;
+    let database = Database::open_with(options).await.unwrap();
+    let _held = database.acquire().await.unwrap();
+    let responds = async || database.ping().await.is_ok();
+    umbel_testkit::until(Duration::from_secs(60), "the database responds", responds).await;
+    server.freeze();
+    let silent = database.ping().await;
+    server.thaw();
+    assert!(matches!(silent, Err(HealthError::NoAnswer { .. })), "{silent:?}");
+    server.stop();
+    database.ping().await.expect_err("the server is stopped");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_hangs_is_distinguished_from_an_exhausted_pool() {
     let Some(server) = Server::start() else { return };
     let database = Database::open_with(options(&server.url("postgres"))).await.unwrap();

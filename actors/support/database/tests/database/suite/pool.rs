@@ -67,6 +67,8 @@ async fn acquiring_times_out_when_all_connections_are_in_use(fixture: &Fixture) 
     let health = database.health().await;
     let exhausted = matches!(health, Err(HealthError::Acquire(AcquireError::Exhausted { .. })));
     assert!(exhausted, "{health:?}");
+    let responds = async || database.ping().await.is_ok();
+    umbel_testkit::until(Duration::from_secs(60), "the database responds", responds).await;
     drop(one);
     drop(acquire().await);
     drop(two);
