@@ -74,6 +74,11 @@ pub enum AgentError {
         /// The outcome of the turn.
         outcome: Box<Outcome>,
     },
+    /// This node defines the kind, but the agent's node does not. That node has changed nothing.
+    #[error(
+        "the agent's node lacks the kind {0:?}, as during a rolling deployment; try again when all nodes define it"
+    )]
+    KindUnavailable(String),
 }
 
 impl AgentError {

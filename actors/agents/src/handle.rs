@@ -40,6 +40,7 @@ const ACCEPT_WITHIN: Duration = Duration::from_secs(60);
 /// * [`AgentError::Stopped`] if the system is shutting down, or the agent's module was unloaded.
 /// * [`AgentError::Interrupted`] if the store or the actor has failed, or the agent has not answered within 60 s.
 ///   The request may have been stored.
+/// * [`AgentError::KindUnavailable`] if the agent's node in a cluster lacks the kind.
 #[derive(Clone)]
 pub struct AgentRef {
     pub(crate) runtime: Arc<Runtime>,

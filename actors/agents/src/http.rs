@@ -175,7 +175,7 @@ impl From<AgentError> for Problem {
         let problem = Self::new(why.status());
         match why {
             AgentError::Interrupted(_) => Self::new(StatusCode::GATEWAY_TIMEOUT),
-            AgentError::Stopped | AgentError::Busy { .. } => {
+            AgentError::Stopped | AgentError::Busy { .. } | AgentError::KindUnavailable(_) => {
                 problem.retry_after(Duration::from_secs(1))
             }
             AgentError::RateLimited { wait } => problem.retry_after(wait),
@@ -196,7 +196,9 @@ impl AgentError {
             Self::Busy { .. } | Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Unfit { .. } => StatusCode::BAD_GATEWAY,
-            Self::Stopped | Self::Interrupted(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Stopped | Self::Interrupted(_) | Self::KindUnavailable(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         }
     }
 }

@@ -57,7 +57,12 @@ impl AgentRef {
     ) -> Result<(), AgentError> {
         match runtime.relay() {
             Some(router) if reason.len() <= REASON_BYTES_MAX && id.len() < 512 => {
-                router.decide(id, verdict, reason).await
+                let decided = router.decide(id, verdict, reason).await;
+                if let Err(AgentError::KindUnavailable(kind)) = &decided {
+                    // An id can name a kind that this node lacks, too.
+                    runtime.setup().kind(kind)?;
+                }
+                decided
             }
             _ => Self::pass_verdict((runtime, None), id, verdict, reason).await,
         }

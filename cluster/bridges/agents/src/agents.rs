@@ -34,6 +34,7 @@ const SHARDS: u16 = 256;
 
 /// The agents of a cluster. All nodes must define the same kinds, and share one store of sessions.
 ///
+/// Each request returns [`AgentError::KindUnavailable`] while the agent's node lacks the kind.
 /// With [`AgentsBuilder::sealed`], each request returns [`AgentError::Denied`] if the agent's node lacks the secret.
 #[derive(Clone)]
 pub struct ClusterAgents {

@@ -76,15 +76,20 @@ impl Seats {
         order: &Order,
     ) -> Result<T, AgentError> {
         let since = Instant::now();
-        let mut unsent: fn(String) -> AgentError = AgentError::Denied;
+        let mut is_repeated = false;
         loop {
+            let unsent: fn(String) -> AgentError =
+                if is_repeated { AgentError::Interrupted } else { AgentError::Denied };
             match self.attempt(agent, order, unsent).await {
                 Err(AgentError::Interrupted(_) | AgentError::Stopped)
                     if since.elapsed() < RETRY_WITHIN => {}
+                Err(why @ AgentError::KindUnavailable(_)) if is_repeated => {
+                    return Err(AgentError::Interrupted(why.to_string()));
+                }
                 other => return other,
             }
             // That attempt may have arrived, so no later error may claim that nothing was sent.
-            unsent = AgentError::Interrupted;
+            is_repeated = true;
             sleep(Duration::from_millis(200)).await;
         }
     }
@@ -105,7 +110,11 @@ impl Seats {
         } else {
             self.post(agent, order).await?
         };
-        serde_json::from_str(&answer).map_err(|why| AgentError::Interrupted(why.to_string()))?
+        match serde_json::from_str::<Result<T, AgentError>>(&answer) {
+            Ok(Err(AgentError::NoSuchKind { kind, .. })) => Err(AgentError::KindUnavailable(kind)),
+            Ok(result) => result,
+            Err(why) => Err(AgentError::Interrupted(why.to_string())),
+        }
     }
 
     /// Sends a sealed text. Returns the agent's answer, or the reason why another one has come.

@@ -53,3 +53,17 @@ async fn a_node_that_knows_no_reasons_takes_a_plain_decision_and_no_reason_is_lo
     }
     assert!(on_old > 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_kind_that_only_the_callers_node_defines_is_unavailable_and_not_unknown() {
+    let network = MemoryNetwork::new();
+    let (a, b) = (Member::start(&network, "a").await, Member::start(&network, "b").await);
+    let _old = a.host(a.place.builder(obedient()).agent(desk())).await;
+    let new = b.host(b.place.builder(obedient()).agent(desk()).agent(Agent::new("tyres"))).await;
+    let mut errors = Vec::new();
+    for key in 0..32 {
+        errors.extend(new.get("tyres", &key.to_string()).unwrap().send("tea").await.err());
+    }
+    assert!(errors.contains(&AgentError::KindUnavailable("tyres".into())), "{errors:?}");
+    assert!(matches!(new.get("nope", "ada"), Err(AgentError::NoSuchKind { .. })));
+}
