@@ -11,6 +11,7 @@ use umbel_observe::schema::{Entities, HotKey, TableFormat, Voter};
 
 use super::Owned;
 use crate::format;
+use crate::holding::Lapse;
 use crate::holding::census::Census;
 use crate::voters::{self, VoterState};
 
@@ -94,6 +95,10 @@ impl Owned {
             };
             let of_others = self.shared.links.losses.lock().get(&name).copied().unwrap_or(0);
             census.totals.lost = census.totals.lost.saturating_add(of_others);
+            if runner.at_lapse() == Lapse::End {
+                // Agents and durable actors go on from their store.
+                (census.totals.lost, census.totals.dropped) = (0, 0);
+            }
             Some((name, census))
         });
         census.collect()

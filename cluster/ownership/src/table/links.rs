@@ -317,7 +317,7 @@ impl Links {
     }
 
     fn count_loss(&self, node: &NodeName, entities: Name, count: u64) {
-        tracing::error!(target: "umbel", %node, %entities, count, "another node has lost states in a move: its log has the reason");
+        tracing::error!(target: "umbel", %node, %entities, count, "another node has not finished a move: its log says why, and whether states are lost");
         let mut losses = self.losses.lock();
         if losses.len() < LOSSES_MAX || losses.contains_key(&entities) {
             let total = losses.entry(entities).or_default();

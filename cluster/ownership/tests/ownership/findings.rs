@@ -171,3 +171,25 @@ async fn entities_that_end_with_a_lease_are_a_finding() {
     let found = finding(&b, |it| it.title.contains("has dropped 100 states of rooted")).await;
     assert_eq!(found.rule, "entities_dropped");
 }
+
+#[tokio::test(start_paused = true)]
+async fn entities_that_stand_for_stored_actors_count_no_lost_or_dropped_states() {
+    let network = MemoryNetwork::new();
+    let (a, b) = (node(&network, "a", &[]).await, node(&network, "b", &["a"]).await);
+    let (owned, _disk) = sole_voter(&a).await;
+    let other = Ownership::builder(&b).voters(["a"]).freeze_max(SECOND).start().await.unwrap();
+    let options = || EntityOptions::<Rooted>::new().shards(2).move_states().end_with_lease();
+    let seats = other.entities_with("seats", options()).await.unwrap();
+    let rooted = other.entities_with("rooted", EntityOptions::<Rooted>::new()).await.unwrap();
+    for key in 0..100 {
+        seats.ask(key, Touch).await.unwrap();
+    }
+    let _seats = owned.entities_with("seats", options()).await.unwrap();
+    until(async || seats.holders().iter().flatten().any(|it| it.node == a.id())).await;
+    rooted.ask(0, Touch).await.unwrap();
+    a.system().shutdown(std::time::Duration::ZERO).await;
+    finding(&b, |it| it.rule == "entities_dropped" && it.subject == "rooted").await;
+    let rows = ask(&b, "entities").await.entities;
+    let row = rows.iter().find(|it| it.name == "seats" && it.node == "b").unwrap();
+    assert_eq!((row.lost_states, row.dropped), (0, 0));
+}
