@@ -88,6 +88,9 @@ impl Dispatch {
         let answer = async {
             let response = match (found, own) {
                 (Some(Found::Mounted(generation)), _) => routed(&generation, request).await,
+                (Some(Found::Suspended(prefix)), _) if &*prefix == "/" => {
+                    suspended(&shortened(request.uri().path()))
+                }
                 (Some(Found::Suspended(prefix)), _) => suspended(&prefix),
                 (None, Some(own)) => self.answer_own_path(own, request.method()).await,
                 (None, None) if is_incomplete => suspended("the server"),
@@ -181,7 +184,7 @@ async fn routed(generation: &Generation, request: Request) -> Response {
     }
 }
 
-/// Returns the response for a prefix, or the whole server, that has no router at the moment.
+/// Returns the response for a path, or the whole server, that has no router at the moment.
 fn suspended(what: &str) -> Response {
     let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE)
         .detail(format!("{what} is temporarily unavailable: try again later"));
@@ -189,11 +192,15 @@ fn suspended(what: &str) -> Response {
 }
 
 fn not_found(path: &str) -> Response {
+    Problem::new(StatusCode::NOT_FOUND)
+        .detail(format!("nothing is mounted at {} or above it", shortened(path)))
+        .into_response()
+}
+
+fn shortened(path: &str) -> String {
     let end = path.floor_char_boundary(PATH_BYTES_MAX);
     let more = if end < path.len() { "..." } else { "" };
-    Problem::new(StatusCode::NOT_FOUND)
-        .detail(format!("nothing is mounted at {}{more} or above it", &path[..end]))
-        .into_response()
+    format!("{}{more}", &path[..end])
 }
 
 impl fmt::Debug for Dispatch {

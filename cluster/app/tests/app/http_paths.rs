@@ -186,3 +186,12 @@ async fn the_fallback_of_a_nested_router_gets_the_paths_below_it() {
     ])
     .await;
 }
+
+#[tokio::test]
+async fn an_unloaded_route_at_the_root_names_the_path_of_the_request() {
+    let site = Site::start([web("a", "/", text("/api/a", "a"))]).await;
+    site.0.unload("a", Dependents::Refuse).await.unwrap();
+    let url = format!("http://{}/api/a?b=c", site.0.http_addresses()[0]);
+    let body = site.1.get(url).send().await.unwrap().text().await.unwrap();
+    assert!(body.contains("/api/a is temporarily unavailable"), "{body}");
+}
