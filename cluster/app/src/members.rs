@@ -69,23 +69,32 @@ impl Members {
             address: node.address().unwrap_or_default(),
             node: node.id().name.to_string(),
         };
-        member.warn_if_alone().await;
-        let _ = self.0.set(member.clone());
+        let own = member.clone();
         closing.at(Stage::Flush, "the row in umbel_member", async move {
             // A row that stays is no loss: the other nodes remove it.
-            let remove = sqlx::query(REMOVE_OWN).bind(member.address).bind(member.node);
-            let _ = timeout(Duration::from_secs(1), remove.execute(member.database.pool())).await;
+            let remove = sqlx::query(REMOVE_OWN).bind(own.address).bind(own.node);
+            let _ = timeout(Duration::from_secs(1), remove.execute(own.database.pool())).await;
             Ok(())
         });
+        member.announce().await;
+        let _ = self.0.set(member);
         Ok(())
     }
 }
 
 impl Member {
-    /// Warns if the table has no other node. A node with a wrong URL cannot be told from the first node of a cluster.
-    async fn warn_if_alone(&self) {
+    /// Writes this node's row, and warns if the table has no other node.
+    ///
+    /// A node with a wrong URL cannot be told from the first node of a cluster.
+    async fn announce(&self) {
         let Self { database, address, node } = self.clone();
         let has_others = database.run(async move |connection| {
+            // The write commits before the read, so of the nodes that start together at most one warns.
+            sqlx::query(RENEW)
+                .bind(address.clone())
+                .bind(node.clone())
+                .execute(&mut *connection)
+                .await?;
             sqlx::query_scalar::<_, bool>(HAS_OTHERS)
                 .bind(address)
                 .bind(node)

@@ -295,6 +295,27 @@ async fn each_start_without_another_node_warns_and_names_the_database_without_it
 }
 
 #[tokio::test]
+async fn a_node_that_writes_its_row_together_with_another_does_not_warn() {
+    const TOGETHER: &str = "
+        CREATE FUNCTION enter_b() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            INSERT INTO umbel_member VALUES ('', 'b', now()) ON CONFLICT DO NOTHING;
+            RETURN NULL;
+        END $$;
+        CREATE TRIGGER together AFTER INSERT OR UPDATE ON umbel_member
+            FOR EACH ROW WHEN (NEW.node = 'a') EXECUTE FUNCTION enter_b()";
+    be_the_child().await;
+    let Some(server) = umbel_testkit::postgres::Server::start() else { return };
+    let (folder, url) = (tempdir().unwrap(), server.url("postgres"));
+    let database = Database::open(url.as_str()).await.unwrap();
+    let file = format!("database.url = '{url}'\n{}", certified(folder.path(), "a"));
+    std::fs::write(folder.path().join("shop.toml"), file).unwrap();
+    assert!(log_of_start(folder.path()).await.contains("finds no other node"));
+    sqlx::raw_sql(TOGETHER).execute(database.pool()).await.unwrap();
+    let log = log_of_start(folder.path()).await;
+    assert!(!log.contains("finds no other node"), "{log}");
+}
+
+#[tokio::test]
 async fn a_node_that_starts_on_a_standby_is_ready_after_the_promotion() {
     be_the_child().await;
     let Some(mut server) = umbel_testkit::postgres::Server::start() else { return };
