@@ -1,5 +1,6 @@
 //! Tests of whole applications.
 
+mod agent_ends;
 mod agents;
 mod browsers;
 mod cancelled_end;
