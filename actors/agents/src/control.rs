@@ -101,6 +101,7 @@ impl Control {
 
     /// Continues the unfinished turns, also after a pause.
     pub fn serve(&self) {
+        *self.agents.0.defers_until.lock() = None;
         self.agents.0.is_serving.send_replace(true);
         self.agents.0.alarm_all();
     }
@@ -143,13 +144,29 @@ impl Control {
         let finished = async {
             runtime.pause().await;
             runtime.is_draining.store(true, Ordering::SeqCst);
-            runtime.wait_for(|_, _| true).await;
+            if runtime.has_next_node() {
+                self.settle().await;
+            } else {
+                runtime.wait_for(|_, _| true).await;
+            }
         };
         let _ = timeout_at(until, finished).await;
+        runtime.is_draining.store(true, Ordering::SeqCst);
         let mut losses = runtime.cut_off();
         losses.extend(close(runtime.clone()).await);
         self.stops_at_drop.store(false, Ordering::SeqCst);
         losses
+    }
+
+    /// Waits for the running tools, as before any move. The next node repeats a call of a model.
+    async fn settle(&self) {
+        let names: Vec<_> = {
+            let actors = self.agents.0.active.lock();
+            actors.iter().filter(|it| !it.1.is_overdue).map(|it| it.0.to_string()).collect()
+        };
+        for agent in self.agents.roots(&names) {
+            agent.settle().await;
+        }
     }
 
     async fn add_kinds(&self, setup: &Setup) -> Result<(), String> {

@@ -13,6 +13,11 @@ pub trait Router: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether this node is linked with another one.
+    fn has_peers(&self) -> bool {
+        false
+    }
+
     /// Returns when the agent has stored the prompt.
     fn deliver<'a>(
         &'a self,

@@ -38,6 +38,10 @@ pub(crate) struct Runtime {
     pub(crate) unresumed: Mutex<Option<Vec<String>>>,
     pub(crate) is_stopped: AtomicBool,
     pub(crate) is_draining: AtomicBool,
+    /// The time until which new turns are left to the next node. `None` unless the agents of a cluster are paused.
+    pub(crate) defers_until: Mutex<Option<Instant>>,
+    /// Number of relayed turns that callers on this node hold, by the names of their agents.
+    pub(crate) callers: Mutex<BTreeMap<Arc<str>, usize>>,
     pub(crate) policy_error: Mutex<Option<PolicyError>>,
     pub(crate) sweep_error: Mutex<Option<String>>,
     pub(crate) active: Mutex<BTreeMap<Arc<str>, Active>>,
@@ -65,6 +69,12 @@ pub(crate) struct Active {
     pub(crate) setup: Arc<Setup>,
     /// Number of turns that the actor has ended.
     pub(crate) ended: usize,
+    /// The value of `ended` for which a pause waits.
+    pub(crate) awaited: usize,
+    /// True if the turn has begun while its node was leaving a cluster.
+    pub(crate) is_late: bool,
+    /// True while a tool runs.
+    pub(crate) is_calling: bool,
     /// True if a report has named the turn as cut off.
     pub(crate) is_overdue: bool,
 }
@@ -109,6 +119,12 @@ impl Runtime {
 
     pub(crate) fn is_closing(&self) -> bool {
         self.is_stopping() || self.is_draining.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether an agent leaves its next turn to the next node. The end may be waiting for a caller on this one.
+    pub(crate) fn defers(&self, name: &str) -> bool {
+        let until = *self.defers_until.lock();
+        until.is_some_and(|it| Instant::now() < it) && !self.callers.lock().contains_key(name)
     }
 
     /// Reports a dead letter for a kind or a topic, and returns its cause. It has no key and no text to forget.
@@ -180,6 +196,9 @@ impl Runtime {
                 changed: Instant::now(),
                 setup: setup.clone(),
                 ended: 0,
+                awaited: 0,
+                is_late: false,
+                is_calling: false,
                 is_overdue: false,
             },
         );

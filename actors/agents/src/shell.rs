@@ -30,6 +30,9 @@ const REST_AFTER: Duration = Duration::from_secs(1);
 /// Time for a caller on another node to fetch the outcome of an agent that serves one chat.
 const FETCH_WITHIN: Duration = Duration::from_secs(30);
 
+/// Interval at which an agent checks whether a deferred turn must begin on this node after all.
+const DEFERRED_CHECK_EVERY: Duration = Duration::from_millis(200);
+
 /// The delay before an agent reads its session again. It doubles with each failure, the first included.
 const RELOAD: Backoff =
     Backoff::exponential(Duration::from_millis(100), Duration::from_millis(25_600));
@@ -246,6 +249,8 @@ impl Shell {
         self.agent
             .runtime
             .publish(self.agent.name(), Status { state, failure: self.failure.clone(), ..status });
+        let is_calling = self.work.as_ref().is_some_and(|it| it.is_calling());
+        self.agent.runtime.update(self.agent.name(), |it| it.is_calling = is_calling);
     }
 
     fn set_alarm(&mut self, context: &Context<Self>) {
@@ -253,6 +258,7 @@ impl Shell {
         let after = match &self.work {
             _ if self.is_closing() => None,
             None => Some(RELOAD.ceiling(self.failures.saturating_add(1))),
+            Some(work) if work.is_deferred => Some(DEFERRED_CHECK_EVERY),
             Some(work) if !work.is_idle() => work.next_expiry(),
             Some(work) if work.is_resting => Some(idle_after.saturating_sub(self.used.elapsed())),
             Some(_) => Some(self.rest_after().min(idle_after).saturating_sub(self.used.elapsed())),

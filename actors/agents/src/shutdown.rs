@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 
 use crate::outage::RECOVERY_OF;
@@ -13,6 +13,9 @@ use crate::turn::delegate_of;
 use crate::{BoxFuture, State};
 
 const CHECK_EVERY: Duration = Duration::from_millis(10);
+
+/// Time after which a tool, or a later step of the end, may be waiting for a deferred turn through another node.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
 
 type Actors = BTreeMap<Arc<str>, Active>;
 
@@ -33,31 +36,62 @@ impl Staged for Runtime {
 }
 
 impl Runtime {
+    /// Returns whether an end can leave turns to another node. The last node ends as one without a cluster.
+    pub(crate) fn has_next_node(&self) -> bool {
+        self.relay().is_some_and(|it| it.has_peers())
+    }
+
     /// Continues no more stored turns, and waits for those that are open now. Callers may never stop adding more.
     pub(crate) async fn pause(&self) {
         self.is_serving.send_replace(false);
-        let mut last_turns = BTreeMap::new();
-        for (name, it) in &*self.active.lock() {
-            last_turns.insert(name.clone(), it.ended + it.status.open_turns.max(1));
+        if !self.has_next_node() {
+            for it in self.active.lock().values_mut() {
+                it.awaited = it.ended + it.status.open_turns.max(1);
+            }
+            return self.wait_for(|_, it| it.ended < it.awaited).await;
         }
-        self.wait_for(|name, it| last_turns.get(name).is_some_and(|last| it.ended < *last)).await;
+        // An end pauses several times, and all its pauses wait for the same turns.
+        if self.defers_until.lock().replace(Instant::now() + STALLED_AFTER).is_none() {
+            let callers = self.callers.lock().clone();
+            for (name, it) in &mut *self.active.lock() {
+                let open = it.status.open_turns;
+                it.awaited =
+                    it.ended + if callers.contains_key(name) { open.max(1) } else { open.min(1) };
+            }
+        }
+        while self.is_busy(|_, it| it.ended < it.awaited) {
+            self.extend_deferral();
+            sleep(CHECK_EVERY).await;
+        }
+        self.extend_deferral();
+    }
+
+    /// Defers new turns until the oldest running tool, or else the rest of the end, has stalled.
+    fn extend_deferral(&self) {
+        let oldest =
+            self.active.lock().values().filter(|it| it.is_calling).map(|it| it.changed).min();
+        if let Some(until) = &mut *self.defers_until.lock() {
+            *until = oldest.unwrap_or_else(Instant::now) + STALLED_AFTER;
+        }
     }
 
     /// Waits until none of the selected agents works.
     pub(crate) async fn wait_for(&self, is_selected: impl Fn(&str, &Active) -> bool) {
-        let is_busy = || {
-            let actors = self.active.lock();
-            actors
-                .iter()
-                .any(|(name, it)| !it.is_overdue && is_selected(name, it) && works(&actors, name))
-        };
-        while is_busy() {
+        while self.is_busy(&is_selected) {
             sleep(CHECK_EVERY).await;
         }
     }
 
+    fn is_busy(&self, is_selected: impl Fn(&str, &Active) -> bool) -> bool {
+        let actors = self.active.lock();
+        actors
+            .iter()
+            .any(|(name, it)| !it.is_overdue && is_selected(name, it) && works(&actors, name))
+    }
+
     /// Returns a line for each kind with unfinished turns that no earlier call has reported.
     pub(crate) fn cut_off(&self) -> Vec<String> {
+        let has_next_node = self.has_next_node();
         let mut actors = self.active.lock();
         // In a cluster, another node continues a turn that has stopped between two steps.
         let is_left = |it: &Active| {
@@ -65,9 +99,18 @@ impl Runtime {
                 && it.status.state == State::Running
                 && it.status.waits_for.iter().all(|step| step.starts_with(RECOVERY_OF))
         };
+        // A turn that has begun during the end only moves, unless the stop interrupts its tool.
+        for it in actors.values_mut().filter(|it| it.is_late) {
+            it.awaited = 0;
+        }
+        let is_loss = |it: &Active| {
+            !has_next_node || it.ended < it.awaited || (it.is_calling && self.is_closing())
+        };
         let are_cut: Vec<_> = actors
             .iter()
-            .map(|(name, it)| !it.is_overdue && (is_left(it) || works(&actors, name)))
+            .map(|(name, it)| {
+                !it.is_overdue && is_loss(it) && (is_left(it) || works(&actors, name))
+            })
             .collect();
         let mut turns = BTreeMap::<_, usize>::new();
         for ((name, agent), _) in actors.iter_mut().zip(are_cut).filter(|it| it.1) {

@@ -113,6 +113,8 @@ impl AgentsBuilder {
                 unresumed: Mutex::default(),
                 is_stopped: false.into(),
                 is_draining: false.into(),
+                defers_until: Mutex::default(),
+                callers: Mutex::default(),
                 policy_error: Mutex::default(),
                 active: Mutex::default(),
                 sweep_error: Mutex::default(),

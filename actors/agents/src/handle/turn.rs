@@ -65,8 +65,24 @@ pub enum Event {
 /// The duty to cancel a turn whose caller has gone away.
 struct Guard(AgentRef, Option<String>);
 
+impl Guard {
+    fn new(agent: &AgentRef, attached: Option<String>) -> Self {
+        if agent.relay().is_some() {
+            *agent.runtime.callers.lock().entry(agent.name.clone()).or_default() += 1;
+        }
+        Self(agent.clone(), attached)
+    }
+}
+
 impl Drop for Guard {
     fn drop(&mut self) {
+        if self.0.relay().is_some() {
+            let mut callers = self.0.runtime.callers.lock();
+            match callers.get_mut(self.0.name()) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => _ = callers.remove(self.0.name()),
+            }
+        }
         let Some(id) = self.1.take() else { return };
         if self.0.relay().is_some() {
             if let Ok(tokio) = tokio::runtime::Handle::try_current() {
@@ -86,7 +102,7 @@ impl Turn {
         request: Request,
         attached: Option<String>,
     ) -> Result<Self, AgentError> {
-        let guard = Guard(agent.clone(), attached);
+        let guard = Guard::new(agent, attached);
         let relayed = agent.relay().and_then(|_| match &request {
             Request::Begin(prompt) => Some(prompt.id.clone()),
             Request::Join(id) => Some(id.clone()),

@@ -57,6 +57,10 @@ impl Work {
         } else if self.session.has_retired(&id) {
             return Err(AgentError::Forgotten);
         } else if let waiting @ WAITING_MAX.. = self.session.inbox.len() {
+            if self.is_deferred {
+                // The router repeats the request until the agent has moved.
+                return Err(AgentError::Stopped);
+            }
             return Err(AgentError::Busy { waiting });
         }
         // A reload may have removed the kind. Its agents only finish their turns.

@@ -44,6 +44,8 @@ pub(super) struct Work {
     /// The events that wait for the commit.
     pub(super) events: Vec<(Feed, Progress)>,
     pub(super) is_resting: bool,
+    /// True if the next turn waits for the agent's next node.
+    pub(super) is_deferred: bool,
     pub(super) span: Span,
     pub(super) setbacks: Setbacks,
     pub(super) outages: Outages,
@@ -97,6 +99,7 @@ impl Work {
             askers: BTreeMap::new(),
             events: Vec::new(),
             is_resting: false,
+            is_deferred: false,
             span: Span::none(),
             changes: Vec::new(),
             needs_snapshot: false,
@@ -137,6 +140,7 @@ impl Work {
     /// Plans all that can be done now.
     pub(super) async fn advance(&mut self) {
         self.is_day_spent = false;
+        self.is_deferred = false;
         while !self.is_orphan() {
             if self.session.turn.is_some() && self.span.is_none() {
                 let Session { kind, id, .. } = &self.session;
@@ -154,6 +158,15 @@ impl Work {
                 Next::Tomorrow => {
                     self.is_day_spent = true;
                     break;
+                }
+                Next::Change(Change::Began) if self.agent.runtime.is_relayed => {
+                    let (runtime, name) = (&self.agent.runtime, self.agent.name());
+                    if !self.agent.is_delegate() && runtime.defers(name) {
+                        self.is_deferred = true;
+                        break;
+                    }
+                    runtime.update(name, |it| it.is_late = runtime.system.is_ending());
+                    self.change(Change::Began);
                 }
                 Next::Change(change) => self.change(change),
                 Next::Recall => self.recall().await,

@@ -101,8 +101,11 @@ impl Running {
         #[cfg(feature = "cluster-agents")]
         if let Some(membership) = &self.membership {
             // No conversation of this node goes on until its seat has moved, so the moves get most of the time.
+            // A leave has its own time for them.
+            let quarters = if membership.is_leaving() { 3 } else { 1 };
             let now = Instant::now();
-            let losses = self.control.stop(now + until.saturating_duration_since(now) / 4).await;
+            let losses =
+                self.control.stop(now + until.saturating_duration_since(now) / 4 * quarters).await;
             return [losses, membership.end(until).await].concat();
         }
         self.control.stop(until).await

@@ -177,6 +177,24 @@ async fn a_shutdown_finishes_a_running_turn() {
 }
 
 #[tokio::test]
+async fn on_the_only_node_a_shutdown_finishes_the_waiting_turns_too() {
+    for mode in MODES {
+        let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+        let app = support.start(folder.path(), mode).await;
+        let receipts = support.shop.receipts.lock().await;
+        for _ in 0..3 {
+            desk(&app, "ada").begin("pay").await.unwrap().detach();
+        }
+        until(async || support.payments() == 1).await;
+        tokio::join!(end(&app), async {
+            until(async || app.system().is_ending()).await;
+            drop(receipts);
+        });
+        assert_eq!(support.payments(), 3, "{mode}");
+    }
+}
+
+#[tokio::test]
 async fn a_turn_that_outlasts_the_shutdown_is_in_the_report() {
     let folder = tempfile::tempdir().unwrap();
     let app = App::builder("shop")

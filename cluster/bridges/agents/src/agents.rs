@@ -198,11 +198,16 @@ impl Membership {
         self.seats.departure.begin();
     }
 
+    /// Returns whether the node ends, so that its leave moves the seats.
+    pub fn is_leaving(&self) -> bool {
+        self.ownership.node().system().is_ending()
+    }
+
     /// Hands the seats of stopped agents to other nodes. Returns a line for each loss.
     pub async fn end(&self, until: Instant) -> Vec<String> {
         self.agents.send_replace(None);
         // A leave hands everything over at once.
-        if self.ownership.node().system().is_ending() {
+        if self.is_leaving() {
             if let Some(seats) = self.seats.entities.get() {
                 self.seats.departure.vacate(
                     self.ownership.clone(),

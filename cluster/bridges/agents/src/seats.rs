@@ -151,6 +151,10 @@ impl Router for Seats {
         self.departure.has_begun()
     }
 
+    fn has_peers(&self) -> bool {
+        !self.node.linked().is_empty()
+    }
+
     fn deliver<'a>(
         &'a self,
         agent: &'a str,
