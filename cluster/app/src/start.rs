@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use umbel_modules::{Runtime, RuntimeBuilder, RuntimeOptions};
 
-use crate::app::{App, Inner};
+use crate::app::{App, ErasedInner, Inner};
 use crate::builder::{AppBuilder, RuntimeChange};
 use crate::closing::Closing;
 use crate::end;
@@ -168,7 +168,7 @@ async fn assemble(
             ));
         }
     };
-    let app = App(Arc::new(Inner {
+    let inner = Box::new(Inner {
         settings: settings.clone(),
         process: process.clone(),
         #[cfg(feature = "database")]
@@ -181,14 +181,15 @@ async fn assemble(
         states: Default::default(),
         is_shutdown_called: false.into(),
         outcome: Default::default(),
-    }));
+    });
+    let app = App(Arc::new(inner));
     let states = StatesGuard(app.0.clone());
     closing.finally(move || drop(states));
     Ok(app)
 }
 
 /// A guard that drops the states, also if no end runs. A state may hold the application, which would then never be freed.
-struct StatesGuard(Arc<Inner>);
+struct StatesGuard(Arc<ErasedInner>);
 
 impl Drop for StatesGuard {
     fn drop(&mut self) {
