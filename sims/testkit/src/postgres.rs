@@ -2,6 +2,7 @@
 
 mod bouncer;
 mod server;
+mod template;
 
 pub use self::bouncer::{IGNORED, PgBouncer};
 pub use self::server::{PASSWORD, Server, binaries};

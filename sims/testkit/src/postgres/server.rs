@@ -13,6 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use url::Url;
 
+use super::template;
 use crate::skip;
 
 /// The name of the server's superuser.
@@ -85,20 +86,26 @@ impl Server {
         let server =
             Self { binaries, user, directory, port: None, is_durable: false, process: None };
         server.chown(server.directory.path());
-        let password = server.directory.path().join("password");
+        template::fill(&server.data(), &server.binaries, || server.initdb(), &|it| {
+            server.chown(it)
+        });
+        Some(server)
+    }
+
+    fn initdb(&self) {
+        let password = self.directory.path().join("password");
         fs::write(&password, PASSWORD).unwrap();
-        server.chown(&password);
-        let made = server
+        self.chown(&password);
+        let made = self
             .command("initdb")
             .args(["--username", USER, "--encoding", "UTF8", "--no-locale", "--no-sync"])
             .args(["--auth-local", "trust", "--auth-host", "scram-sha-256", "--pwfile"])
             .arg(&password)
             .arg("--pgdata")
-            .arg(server.data())
+            .arg(self.data())
             .output()
             .unwrap();
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        Some(server)
     }
 
     /// Starts the server process.
