@@ -1,4 +1,4 @@
-//! The end of a node's agents, while another node keeps asking them.
+//! The end of a node's agents, while another node keeps asking them. `sims/apps` has the other cases.
 
 use std::path::Path;
 
@@ -9,14 +9,14 @@ use umbel::App;
 use umbel::agents::{
     About, Agent, AgentRef, Answer, Model, ModelError, ModelRequest, TextSink, Turn,
 };
-use umbel::modules::{ConfigFormat, Dependents, RuntimeConfig};
-use umbel_testkit::agents::{Echo, MINUTE, lenient, say};
+use umbel_testkit::agents::{lenient, say};
+
+use crate::fixture::{self, PATIENCE, stop};
 
 /// Enough agents for some to live on each node.
 const AGENTS: usize = 20;
 
 /// A model that answers with the name of its node. For the prompt `slow`, it waits for the test, and delegates.
-/// For `stall`, it calls a tool that waits for the test.
 #[derive(Clone)]
 struct Named(&'static str, watch::Receiver<bool>);
 
@@ -32,7 +32,6 @@ impl Model for Named {
                     self.1.clone().wait_for(|may_answer| *may_answer).await.unwrap();
                     Answer::call("ask_expert", r#"{"task":"where"}"#)
                 }
-                "stall" => Answer::call("wait", r#"{"text":"","times":0}"#),
                 "where" => Answer::text(self.0),
                 result => Answer::text(result),
             })
@@ -45,17 +44,11 @@ impl Model for Named {
 }
 
 async fn start(folder: &Path, model: Named) -> App {
-    let config = RuntimeConfig::parse("cluster.lease = '30s'", ConfigFormat::Toml, []).unwrap();
-    let app = App::builder("shop").agents(move |it| {
+    let app = fixture::app("shop", folder, "").agents(move |it| {
         let it = it.model(model.clone()).policy(lenient());
-        let may_answer = model.1.clone();
-        let desk = Agent::new("desk").function("wait", move |_: Echo| {
-            let mut may_answer = may_answer.clone();
-            async move { may_answer.wait_for(|it| *it).await.map(|_| "waited") }
-        });
-        it.agent(desk.delegates_to("expert")).agent(Agent::new("expert"))
+        it.agent(Agent::new("desk").delegates_to("expert")).agent(Agent::new("expert"))
     });
-    app.config(config).isolated(folder).start().await.unwrap()
+    app.start().await.unwrap()
 }
 
 fn desk(app: &App, group: &str, key: usize) -> AgentRef {
@@ -77,7 +70,8 @@ async fn deferred_turn(app: &App) -> Turn {
     }
 }
 
-async fn end_under_load(end: impl AsyncFnOnce(&App)) {
+#[tokio::test(flavor = "multi_thread")]
+async fn at_a_shutdown_running_turns_finish_and_new_ones_run_on_the_next_node() {
     let (folder, may_answer) = (tempfile::tempdir().unwrap(), watch::Sender::new(false));
     let leaving = start(folder.path(), Named("leaving", may_answer.subscribe())).await;
     let staying = start(folder.path(), Named("staying", may_answer.subscribe())).await;
@@ -87,7 +81,7 @@ async fn end_under_load(end: impl AsyncFnOnce(&App)) {
     }
     let begun = Instant::now();
     let load = async {
-        let deferred = timeout(MINUTE, deferred_turn(&staying)).await;
+        let deferred = timeout(PATIENCE, deferred_turn(&staying)).await;
         let deferred = deferred.expect("the node keeps beginning turns");
         // The end may be waiting for a caller on its own node.
         for key in 0..AGENTS {
@@ -101,54 +95,7 @@ async fn end_under_load(end: impl AsyncFnOnce(&App)) {
         let node = deferred.outcome().await.unwrap().text;
         assert!(node == "staying" || begun.elapsed().as_secs() >= 2, "{node}");
     };
-    tokio::join!(end(&leaving), load);
-    for app in [leaving, staying] {
-        let report = app.shutdown(MINUTE).await;
-        assert!(report.is_clean(), "{report}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn at_a_shutdown_running_turns_finish_and_new_ones_run_on_the_next_node() {
-    end_under_load(async |app| {
-        let report = app.shutdown(2 * MINUTE).await;
-        assert!(report.is_clean(), "{report}");
-    })
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn at_an_unload_running_turns_finish_and_new_ones_run_on_the_next_node() {
-    end_under_load(async |app| {
-        app.runtime().unload("shop", Dependents::Refuse).await.unwrap();
-    })
-    .await;
-}
-
-/// The tool may be waiting for the deferred turn through another node.
-#[tokio::test(flavor = "multi_thread")]
-async fn when_a_tool_stalls_during_a_shutdown_the_leaving_node_runs_deferred_turns() {
-    let (folder, may_answer) = (tempfile::tempdir().unwrap(), watch::Sender::new(false));
-    let leaving = start(folder.path(), Named("leaving", may_answer.subscribe())).await;
-    let staying = start(folder.path(), Named("staying", may_answer.subscribe())).await;
-    let mut running = Vec::new();
-    for key in 0..AGENTS {
-        running.push(desk(&staying, "old", key).begin("slow").await.unwrap().outcome());
-    }
-    let load = async {
-        let deferred = timeout(MINUTE, deferred_turn(&staying)).await.unwrap();
-        for key in 0..AGENTS {
-            running.push(desk(&leaving, "own", key).begin("stall").await.unwrap().outcome());
-        }
-        let outcome = timeout(MINUTE, deferred.outcome()).await.expect("the turn did not begin");
-        assert_eq!(outcome.unwrap().text, "leaving");
-        may_answer.send_replace(true);
-        for outcome in join_all(running).await {
-            outcome.unwrap();
-        }
-    };
-    let (report, ()) = tokio::join!(leaving.shutdown(10 * MINUTE), load);
-    for report in [report, staying.shutdown(MINUTE).await] {
-        assert!(report.is_clean(), "{report}");
-    }
+    tokio::join!(stop(&leaving), load);
+    stop(&leaving).await;
+    stop(&staying).await;
 }

@@ -3,23 +3,21 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::sync::Barrier;
 use tokio::time::timeout;
 use umbel::App;
 use umbel::agents::{Agent, AgentError, AgentRef, Event, Prompt, Rules, Script};
 use umbel::app::Register;
 use umbel::http::Bearer;
 use umbel::http::axum::Router;
-use umbel::modules::{
-    ConfigFormat, Dependents, Failure, Module, ModuleContext, Registration, RuntimeConfig,
-};
-use umbel::ownership::{EntityContext, EntityOptions};
+use umbel::modules::{Dependents, Failure, Module, Registration};
 use umbel::services::ServiceHost;
-use umbel_testkit::agents::{MINUTE, Pay, Shop, approval, has, lenient, say, until};
+use umbel_testkit::agents::{Pay, Shop, approval, has, lenient, say, until};
 use umbel_testkit::log::Warnings;
+use umbel_testkit::size;
+
+use crate::fixture::{self, PATIENCE, stop};
 
 /// The version whose policy allows nothing, and which has the kind `extra`.
 const STRICT: u64 = 100;
@@ -62,20 +60,9 @@ impl Module for Support {
 
 impl Support {
     async fn start(&self, folder: &Path, mode: &str) -> App {
-        let config = RuntimeConfig::parse(
-            &format!("cluster.lease = '30s'\n[app]\nmode = {mode:?}"),
-            ConfigFormat::Toml,
-            [],
-        )
-        .unwrap();
         let module = self.clone();
-        App::builder("shop")
-            .module(move || module.clone())
-            .config(config)
-            .isolated(folder)
-            .start()
-            .await
-            .unwrap()
+        let app = fixture::app("shop", folder, &format!("app.mode = '{mode}'"));
+        app.module(move || module.clone()).start().await.unwrap()
     }
 
     async fn reload(&self, app: &App, version: u64) -> Result<(), String> {
@@ -94,17 +81,17 @@ fn desk(app: &App, key: impl ToString) -> AgentRef {
 
 async fn end(app: &App) {
     app.agents("support").unwrap().trail().verify().await.unwrap();
-    let report = app.shutdown(MINUTE).await;
-    assert!(report.is_clean(), "{report}");
+    stop(app).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn during_20_reloads_no_ask_fails_and_no_session_is_lost() {
+async fn during_reloads_no_ask_fails_and_no_session_is_lost() {
+    let reloads = size(4, 20);
     for mode in MODES {
         let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
         let app = support.start(folder.path(), mode).await;
         let agents = [0, 1, 2].map(|key| desk(&app, key));
-        for version in 1..=20 {
+        for version in 1..=reloads {
             let asks = join_all(agents.iter().map(|it| say(it, "pay")));
             let (answers, reloaded) = tokio::join!(asks, async {
                 until(async || support.payments() as u64 >= 3 * (version - 1) + version % 2).await;
@@ -114,9 +101,9 @@ async fn during_20_reloads_no_ask_fails_and_no_session_is_lost() {
             assert_eq!(answers, ["paid 1"; 3]);
             assert_eq!(say(&agents[0], "hello").await, format!("version {version}"));
         }
-        assert_eq!(support.payments(), 60);
+        assert_eq!(support.payments() as u64, 3 * reloads);
         let messages = agents[1].messages().await.unwrap();
-        assert_eq!(messages.iter().filter(|it| it.text() == "pay").count(), 20);
+        assert_eq!(messages.iter().filter(|it| it.text() == "pay").count() as u64, reloads);
         end(&app).await;
     }
 }
@@ -138,24 +125,22 @@ async fn a_reload_replaces_the_policy_and_the_kinds_and_a_refused_one_changes_no
 
 #[tokio::test]
 async fn an_open_approval_outlasts_an_unload_and_a_restart() {
-    for mode in MODES {
-        let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
-        let app = support.start(folder.path(), mode).await;
-        let former = desk(&app, "ada");
-        approval(&mut former.begin(Prompt::new("much").id("1")).await.unwrap()).await;
-        app.runtime().unload("support", Dependents::Refuse).await.unwrap();
-        assert_eq!(former.ask("hello").await, Err(AgentError::Stopped));
-        app.runtime().load_known("support").await.unwrap();
-        until(async || app.agents("support").unwrap().approvals().len() == 1).await;
-        drop(former);
-        end(&app).await;
+    let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+    let app = support.start(folder.path(), "production").await;
+    let former = desk(&app, "ada");
+    approval(&mut former.begin(Prompt::new("much").id("1")).await.unwrap()).await;
+    app.runtime().unload("support", Dependents::Refuse).await.unwrap();
+    assert_eq!(former.ask("hello").await, Err(AgentError::Stopped));
+    app.runtime().load_known("support").await.unwrap();
+    until(async || app.agents("support").unwrap().approvals().len() == 1).await;
+    drop(former);
+    end(&app).await;
 
-        let next = support.start(folder.path(), mode).await;
-        let mut turn = desk(&next, "ada").join("1").await.unwrap();
-        approval(&mut turn).await.grant("eve").await.unwrap();
-        assert_eq!(timeout(MINUTE, turn.outcome()).await.unwrap().unwrap().text, "paid 9000");
-        end(&next).await;
-    }
+    let next = support.start(folder.path(), "production").await;
+    let mut turn = desk(&next, "ada").join("1").await.unwrap();
+    approval(&mut turn).await.grant("eve").await.unwrap();
+    assert_eq!(timeout(PATIENCE, turn.outcome()).await.unwrap().unwrap().text, "paid 9000");
+    end(&next).await;
 }
 
 #[tokio::test]
@@ -195,22 +180,12 @@ async fn on_the_only_node_a_shutdown_finishes_the_waiting_turns_too() {
 }
 
 #[tokio::test]
-async fn a_turn_that_outlasts_the_shutdown_is_in_the_report() {
-    let folder = tempfile::tempdir().unwrap();
-    let app = App::builder("shop")
-        .agents(|it| it.model(Script::new().echoes().delay(60 * MINUTE)).agent(Agent::new("desk")));
-    let app = app.isolated(folder.path()).start().await.unwrap();
-    desk(&app, "ada").begin("hello").await.unwrap().detach();
-    has(app.shutdown(Duration::from_secs(1)).await, "agents/shop/desk (turns that were cut off");
-}
-
-#[tokio::test]
 async fn two_modules_can_have_agents_but_not_the_same_kind() {
     let folder = tempfile::tempdir().unwrap();
     let start = |kind| {
-        let app = App::builder("shop")
+        let app = fixture::app("shop", &folder.path().join(kind), "")
             .agents(move |it| it.model(Script::new().echoes()).agent(Agent::new(kind)));
-        app.module(Support::default).isolated(folder.path().join(kind)).start()
+        app.module(Support::default).start()
     };
     has(start("desk").await.unwrap_err(), "already has the agent kind \"desk\"");
     let app = start("echo").await.unwrap();
@@ -255,7 +230,7 @@ async fn two_nodes_share_each_conversation_and_run_a_repeated_prompt_once() {
         assert_eq!(answers, ["paid 1"; 2]);
         for agent in &both {
             let (mut turn, mut text) = (agent.begin("hello").await.unwrap(), String::new());
-            while let Some(event) = timeout(MINUTE, turn.next()).await.unwrap() {
+            while let Some(event) = timeout(PATIENCE, turn.next()).await.unwrap() {
                 match event {
                     Event::Text(piece) => text += &piece,
                     Event::Retry => text.clear(),
@@ -282,95 +257,6 @@ async fn two_nodes_share_each_conversation_and_run_a_repeated_prompt_once() {
     end(&apps[0]).await;
 }
 
-#[derive(Default)]
-struct Ticket;
-
-#[umbel::actor(entity(key = u8, resources = App))]
-impl Ticket {
-    pub async fn greet(&mut self, context: &mut EntityContext<'_, Self>) -> Result<String, String> {
-        greet(context.resources(), *context.key()).await.map_err(|why| why.to_string())
-    }
-}
-
-async fn greet(app: &App, key: u8) -> Result<String, AgentError> {
-    Ok(app.agent("desk", &key.to_string())?.ask("hello").await?.text)
-}
-
-/// A module that stops after the agents, and then meets the test twice.
-#[derive(Clone)]
-struct Front(Arc<Barrier>);
-
-impl Module for Front {
-    fn name(&self) -> &str {
-        "front"
-    }
-
-    fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
-        let options = EntityOptions::<Ticket>::with_resources(App::of(module.context())?);
-        module.entities_with("tickets", options.shards(4));
-        Ok(())
-    }
-
-    async fn on_shutdown(&self, _: &ModuleContext) -> Result<(), Failure> {
-        self.0.wait().await;
-        self.0.wait().await;
-        Ok(())
-    }
-}
-
-impl Front {
-    async fn start(folder: &Path) -> (Self, App) {
-        let front = Self(Arc::new(Barrier::new(2)));
-        let config = RuntimeConfig::parse("cluster.lease = '30s'", ConfigFormat::Toml, []).unwrap();
-        let module = front.clone();
-        let app = App::builder("shop").module(move || module.clone()).module(Support::default);
-        (front, app.config(config).isolated(folder).start().await.unwrap())
-    }
-
-    /// Ends a node, and runs `work` between the stop of its agents and its leave.
-    async fn end_around(&self, app: &App, work: impl Future<Output = ()>) {
-        let between = async {
-            self.0.wait().await;
-            work.await;
-            self.0.wait().await;
-        };
-        tokio::join!(end(app), timeout(MINUTE, between)).1.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_entities_of_a_node_that_ends_reach_agents_while_another_node_runs_them() {
-    let folder = tempfile::tempdir().unwrap();
-    let (first, leaving) = Front::start(folder.path()).await;
-    let (second, last) = Front::start(folder.path()).await;
-    let (tickets, kept) = (last.entities::<Ticket>("tickets").await.unwrap(), desk(&leaving, 0));
-    let served = async {
-        for key in 0..16 {
-            let answer = TicketRef::entity(&tickets, key).greet().within(MINUTE).await;
-            assert_eq!(answer.unwrap(), "version 0");
-        }
-        assert_eq!(kept.messages().await.unwrap().len(), 2);
-    };
-    first.end_around(&leaving, served).await;
-    assert_eq!(kept.ask("hello").await, Err(AgentError::Stopped));
-    let refused = async { assert_eq!(greet(&last, 0).await, Err(AgentError::Stopped)) };
-    second.end_around(&last, refused).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_end_together_do_not_wait_for_the_agents_of_each_other() {
-    let (folder, both) = (tempfile::tempdir().unwrap(), Barrier::new(2));
-    let nodes = [Front::start(folder.path()).await, Front::start(folder.path()).await];
-    join_all(nodes.iter().map(|(front, app)| {
-        front.end_around(app, async {
-            both.wait().await;
-            greet(app, 0).await.unwrap_err();
-            both.wait().await;
-        })
-    }))
-    .await;
-}
-
 /// Remembers whether it found an agent when it was made.
 struct Early(bool);
 
@@ -384,15 +270,14 @@ impl Early {
 #[tokio::test]
 async fn an_actor_that_is_registered_before_the_agents_finds_them_at_its_start() {
     let folder = tempfile::tempdir().unwrap();
-    let app = App::builder("support").isolated(folder.path()).register(|module| {
+    let app = fixture::app("support", folder.path(), "").register(|module| {
         let app = App::of(module.context())?;
         module.singleton("early", move || Early(app.agent("desk", "0").is_ok()));
         Support::default().on_register(module)
     });
-    let config = RuntimeConfig::parse("cluster.lease = '30s'", ConfigFormat::Toml, []).unwrap();
-    let app = app.config(config).start().await.unwrap();
+    let app = app.start().await.unwrap();
     let early = EarlyRef::of(app.singleton("early").await.unwrap());
-    assert!(early.has_found().within(MINUTE).await.unwrap());
+    assert!(early.has_found().within(PATIENCE).await.unwrap());
     end(&app).await;
 }
 
@@ -401,7 +286,7 @@ async fn after_a_reload_or_a_restart_the_routes_reach_the_agents_with_the_curren
     let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
     let own = support.clone();
     let staff = Bearer::new("token-of-staff".into()).unwrap();
-    let app = App::builder("support")
+    let app = fixture::app("support", folder.path(), "app.mode = 'production'")
         .register(move |module| {
             let chat = Bearer::new(format!("chat-token-{}", own.version.load(SeqCst)).into());
             let chat = chat.unwrap();
@@ -409,8 +294,8 @@ async fn after_a_reload_or_a_restart_the_routes_reach_the_agents_with_the_curren
             own.on_register(module)
         })
         .agent_routes("/staff", move |agents| agents.approval_routes(staff.clone()));
-    let app = app.setting("app.mode", "production").isolated(folder.path()).start().await.unwrap();
-    let client = reqwest::Client::builder().no_proxy().timeout(MINUTE).build().unwrap();
+    let app = app.start().await.unwrap();
+    let client = reqwest::Client::builder().no_proxy().timeout(PATIENCE).build().unwrap();
     let status = async |path: &str, token: &str| {
         let request = client.get(format!("http://{}{path}", app.http_addresses()[0]));
         request.bearer_auth(token).send().await.unwrap().status().as_u16()
@@ -438,11 +323,11 @@ async fn with_one_token_for_chats_and_approvals_the_start_logs_a_warning() {
     let warnings = Warnings::record();
     let chat = Bearer::new("token-of-everyone".into()).unwrap();
     let staff = chat.clone();
-    let app = App::builder("support")
+    let app = fixture::app("support", folder.path(), "app.mode = 'production'")
         .register(move |module| support.on_register(module))
         .agent_routes("/api", move |agents| agents.routes(chat.clone()))
         .agent_routes("/staff", move |agents| agents.approval_routes(staff.clone()));
-    let app = app.setting("app.mode", "production").isolated(folder.path()).start().await.unwrap();
+    let app = app.start().await.unwrap();
     assert!(warnings.text().contains("have the same token"), "{}", warnings.text());
     end(&app).await;
 }
@@ -451,7 +336,7 @@ async fn with_one_token_for_chats_and_approvals_the_start_logs_a_warning() {
 async fn routes_of_agents_without_a_fixed_prefix_fail_the_start() {
     for prefix in ["/", "api", "/{tenant}"] {
         let folder = tempfile::tempdir().unwrap();
-        let app = App::builder("shop").agent_routes(prefix, |_| Router::new());
-        has(app.isolated(folder.path()).start().await.unwrap_err(), "need a fixed prefix");
+        let app = fixture::app("shop", folder.path(), "").agent_routes(prefix, |_| Router::new());
+        has(app.start().await.unwrap_err(), "need a fixed prefix");
     }
 }

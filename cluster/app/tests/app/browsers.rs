@@ -27,6 +27,8 @@ use umbel::http::{HttpOptions, HttpServer, LastEventId, Problem, Routes, sse, we
 use umbel::live::{FeedError, Start};
 use umbel::modules::{Dependents, HttpConfig, Module, ModuleContext, Runtime, RuntimeOptions};
 
+use crate::fixture;
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A deadline that no test waits for.
@@ -376,7 +378,7 @@ async fn a_reload_and_a_shutdown_do_not_wait_for_readers_that_never_read() {
 #[tokio::test]
 async fn only_an_event_source_with_a_position_gets_an_event_in_place_of_503() {
     let folder = tempfile::tempdir().unwrap();
-    let app = App::builder("paper").module(News::default).durable::<Room>().isolated(folder.path());
+    let app = fixture::app("paper", folder.path(), "").module(News::default).durable::<Room>();
     let app = app.start().await.unwrap();
     let address = app.http_addresses()[0];
     app.runtime().unload("news", Dependents::Refuse).await.unwrap();
@@ -442,7 +444,7 @@ enum Older {
 #[tokio::test]
 async fn a_new_event_that_this_node_cannot_decode_is_not_skipped() {
     let folder = tempfile::tempdir().unwrap();
-    let app = App::builder("rooms").durable::<Room>().isolated(folder.path());
+    let app = fixture::app("rooms", folder.path(), "").durable::<Room>();
     let app = app.start().await.unwrap();
     app.get::<Room>("lobby").say(1_u32).await.unwrap();
     let events = app.actors::<Room>().events_of::<Older>("lobby", Start::Oldest);
@@ -472,8 +474,10 @@ async fn a_client_of_a_durable_actor_resumes_without_a_gap_even_before_its_first
         sse(events.map(|event| Ok(event?.map(|line| line * 10))))
     };
     let folder = tempfile::tempdir().unwrap();
-    let app = App::builder("rooms").durable::<Room>().routes(Router::new().route("/", get(listen)));
-    let app = app.isolated(folder.path()).start().await.unwrap();
+    let app = fixture::app("rooms", folder.path(), "")
+        .durable::<Room>()
+        .routes(Router::new().route("/", get(listen)));
+    let app = app.start().await.unwrap();
     let (first, mut last) = first_event(&app, "").await;
     assert_eq!(first, "event: start");
     for line in 1..=3 {

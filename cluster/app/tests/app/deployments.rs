@@ -14,14 +14,13 @@ use umbel::app::{AppBuilder, AppError};
 use umbel::cluster::{Authority, IssueOptions};
 use umbel::database::sqlx;
 use umbel::http::axum::{Router, routing::get};
-use umbel::modules::{ConfigFormat, Failure, Module, ModuleContext, RuntimeConfig};
+use umbel::modules::{Failure, Module, ModuleContext};
 use umbel::ownership::{EntityContext, EntityOptions};
 use umbel_testkit::until;
 
-const LONG: Duration = Duration::from_secs(60);
+use crate::fixture::{self, PATIENCE, SHORT_LEASE, stop};
 
-/// The lease outlasts the pauses of a starved machine.
-const PRODUCTION: &str = "app.mode = 'production'\ncluster.lease = '30s'\n";
+const PRODUCTION: &str = "app.mode = 'production'\n";
 
 #[derive(Default, Serialize, Deserialize)]
 struct Counter {
@@ -45,8 +44,7 @@ impl Cart {
 }
 
 fn shop(folder: &Path, settings: &str) -> AppBuilder {
-    let config = RuntimeConfig::parse(settings, ConfigFormat::Toml, []).unwrap();
-    App::builder("shop").isolated(folder).config(config)
+    fixture::app("shop", folder, settings)
 }
 
 async fn counting(folder: &Path, settings: &str) -> Result<App, AppError> {
@@ -55,7 +53,7 @@ async fn counting(folder: &Path, settings: &str) -> Result<App, AppError> {
 
 async fn add(app: &App) -> u64 {
     let (id, mut count) = (app.system().random(), None);
-    until(LONG, "the counter answers", async || {
+    until(PATIENCE, "the counter answers", async || {
         count = app.get::<Counter>("x").add().once(id).await.ok();
         count.is_some()
     })
@@ -65,13 +63,12 @@ async fn add(app: &App) -> u64 {
 
 async fn touch(app: &App) {
     let cart = CartRef::entity(&app.entities::<Cart>("carts").await.unwrap(), 1_u64);
-    until(LONG, "the entity answers", async || cart.touch().await.is_ok()).await;
+    until(PATIENCE, "the entity answers", async || cart.touch().await.is_ok()).await;
 }
 
 async fn end(app: &App) {
-    let report = app.shutdown(LONG).await;
-    assert!(report.is_clean(), "{report}");
-    timeout(LONG, app.run()).await.unwrap().unwrap();
+    stop(app).await;
+    timeout(PATIENCE, app.run()).await.unwrap().unwrap();
     assert!(app.database().is_closed());
 }
 
@@ -86,7 +83,8 @@ pub(crate) fn certified(folder: &Path, node: &str) -> String {
 #[tokio::test]
 async fn development_nodes_in_one_folder_form_a_cluster_and_reuse_free_names() {
     let folder = tempdir().unwrap();
-    let start = || counting(folder.path(), "");
+    let settings = format!("cluster.lease = '{SHORT_LEASE}'");
+    let start = || counting(folder.path(), &settings);
     let (first, second) = tokio::try_join!(start(), start()).unwrap();
     assert_eq!((add(&first).await, add(&second).await), (1, 2));
     assert_ne!(first.folder(), second.folder());
@@ -121,7 +119,7 @@ async fn a_second_production_process_on_postgres_starts_only_after_the_first() {
     let impatient = format!("{PRODUCTION}{database}app.start_within = '2s'");
     let why = counting(folder.path(), &impatient).await.unwrap_err();
     assert!(why.to_string().contains("another process"), "{why}");
-    let patient = format!("{database}app.mode = 'production'");
+    let patient = format!("{PRODUCTION}{database}cluster.lease = '{SHORT_LEASE}'");
     let (second, ()) = tokio::join!(counting(folder.path(), &patient), end(&first));
     assert_eq!(add(&second.unwrap()).await, 2);
 }
@@ -147,7 +145,7 @@ async fn nodes_find_each_other_in_postgres_and_remove_stale_rows() {
     let b = start("b").await;
     assert_eq!((add(&a).await, add(&b).await), (1, 2));
     end(&a).await;
-    until(LONG, "only b has a row", async || {
+    until(PATIENCE, "only b has a row", async || {
         let nodes = sqlx::query_scalar::<_, String>("SELECT node FROM umbel_member");
         nodes.fetch_all(b.database().pool()).await.unwrap() == ["b"]
     })
@@ -163,11 +161,10 @@ async fn with_version_1_of_the_table_of_members_a_node_starts_and_replaces_the_s
     let database = umbel::database::Database::open(&url).await.unwrap();
     sqlx::raw_sql(include_str!("members-1.sql")).execute(database.pool()).await.unwrap();
     let folder = tempdir().unwrap();
-    let settings =
-        format!("database.url = '{url}'\n{}lease = '30s'", certified(folder.path(), "a"));
+    let settings = format!("database.url = '{url}'\n{}", certified(folder.path(), "a"));
     let app = shop(folder.path(), &settings).start().await.unwrap();
     let own = [(app.node().address().unwrap(), "a".to_owned())];
-    until(LONG, "only a has a row", async || {
+    until(PATIENCE, "only a has a row", async || {
         let rows = sqlx::query_as::<_, (String, String)>("SELECT address, node FROM umbel_member");
         rows.fetch_all(database.pool()).await.unwrap() == own
     })
@@ -201,7 +198,7 @@ impl Locator {
 async fn a_non_voting_node_among_voters_serves_calls_and_gets_no_vote() {
     let folder = tempdir().unwrap();
     let start = async |node: &str, more: &str| {
-        let settings = certified(folder.path(), node) + "voters = ['a']\nlease = '30s'\n" + more;
+        let settings = certified(folder.path(), node) + "voters = ['a']\n" + more;
         let options = EntityOptions::<Locator>::with_resources(node.to_owned());
         shop(folder.path(), &settings).entities_with("locators", options).start().await.unwrap()
     };
@@ -210,7 +207,7 @@ async fn a_non_voting_node_among_voters_serves_calls_and_gets_no_vote() {
     let b = start("b", &format!("non_voting = true\njoin = ['{seed}']")).await;
     let locators = a.entities::<Locator>("locators").await.unwrap();
     let mut key = 0_u64;
-    until(LONG, "an entity on b answers", async || {
+    until(PATIENCE, "an entity on b answers", async || {
         key += 1;
         LocatorRef::entity(&locators, key).host().await.is_ok_and(|it| it == "b")
     })
@@ -226,17 +223,7 @@ async fn a_non_voting_node_among_voters_serves_calls_and_gets_no_vote() {
 async fn voters_without_a_database_run_entities_and_refuse_durable_actors() {
     let folder = tempdir().unwrap();
     let settings = certified(folder.path(), "a") + "voters = ['a']";
-    let quick = |node: umbel::cluster::NodeBuilder| {
-        let mut config = umbel::cluster::NodeConfig::default();
-        config.peers.backoff_max = Duration::from_millis(500);
-        node.config(config)
-    };
-    let app = shop(folder.path(), &settings)
-        .with_node(quick)
-        .entities::<Cart>("carts")
-        .start()
-        .await
-        .unwrap();
+    let app = shop(folder.path(), &settings).entities::<Cart>("carts").start().await.unwrap();
     touch(&app).await;
     assert!(app.get::<Counter>("x").add().tell().await.is_err());
     end(&app).await;
@@ -310,13 +297,13 @@ async fn a_failed_or_abandoned_start_leaves_nothing_running() {
         started = start(None) => panic!("{started:?}"),
         app = apps.recv() => app.unwrap(),
     };
-    until(LONG, "the database is closed", async || app.database().is_closed()).await;
+    until(PATIENCE, "the database is closed", async || app.database().is_closed()).await;
 }
 
 #[tokio::test]
 async fn while_a_module_starts_the_status_of_each_node_names_it() {
     let folder = tempdir().unwrap();
-    let builder = || shop(folder.path(), "cluster.lease = '30s'");
+    let builder = || shop(folder.path(), "");
     let status =
         async |app: &App| app.node().observer().unwrap().ask(r#"{"v":1,"get":"status"}"#).await;
     let ready = builder().start().await.unwrap();
@@ -327,7 +314,7 @@ async fn while_a_module_starts_the_status_of_each_node_names_it() {
         let title = "shop-2 is starting, and waits for module 'stuck'.";
         let answer = status(&stuck).await;
         assert!(answer.contains(title), "{answer}");
-        until(LONG, "the peer reports it", async || status(&ready).await.contains(title)).await;
+        until(PATIENCE, "the peer reports it", async || status(&ready).await.contains(title)).await;
     };
     tokio::select! {
         started = builder().module(move || Stuck(sender.clone(), None)).start() => panic!("{started:?}"),
@@ -350,22 +337,22 @@ async fn a_request_that_outlasts_the_deadline_makes_the_end_unclean() {
         .unwrap();
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
     let get = |path| client.get(format!("http://{}{path}", app.http_addresses()[0])).send();
-    until(LONG, "it is ready", async || get("/readyz").await.unwrap().status() == 200).await;
+    until(PATIENCE, "it is ready", async || get("/readyz").await.unwrap().status() == 200).await;
     tokio::spawn(get("/"));
-    timeout(LONG, entered.notified()).await.unwrap();
+    timeout(PATIENCE, entered.notified()).await.unwrap();
     assert!(!app.shutdown(Duration::from_millis(200)).await.is_clean());
-    assert!(matches!(timeout(LONG, app.run()).await, Ok(Err(AppError::Unclean(_)))));
+    assert!(matches!(timeout(PATIENCE, app.run()).await, Ok(Err(AppError::Unclean(_)))));
 }
 
 #[tokio::test]
 async fn nodes_that_end_together_report_no_loss() {
     let folder = tempdir().unwrap();
-    let start = || shop(folder.path(), "cluster.lease = '30s'").durable::<Counter>().start();
+    let start = || shop(folder.path(), "").durable::<Counter>().start();
     let (a, b) = (start().await.unwrap(), start().await.unwrap());
     assert_eq!((add(&a).await, add(&b).await), (1, 2));
     let first = a.ownership().leader();
     tokio::join!(end(&a), async {
-        until(LONG, "the first node gives up the lead", async || {
+        until(PATIENCE, "the first node gives up the lead", async || {
             b.ownership().leader() != first || a.system().is_stopping()
         })
         .await;

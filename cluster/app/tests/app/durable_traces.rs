@@ -12,13 +12,15 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{Layer, Registry};
 use umbel::actors::{TraceContext, Traces};
+use umbel::database::Database;
 use umbel::durable::{Actors, Durables, Failure, Options, SqlStore, StoreLog, Turn, When};
+use umbel::modules::DatabaseConfig;
 use umbel::ownership::Ownership;
 use umbel::{Node, System};
 use umbel_testkit::postgres::Server;
 use umbel_testkit::until;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::fixture::{self, LEASE, PATIENCE};
 
 /// A tracer that gives each span a new trace, unless it continues one.
 #[derive(Clone, Default)]
@@ -100,6 +102,11 @@ impl Witness {
     }
 }
 
+async fn open(url: &str) -> SqlStore {
+    let config = fixture::database(DatabaseConfig::new(url.parse().unwrap()));
+    SqlStore::new(Database::open_with(config.options()).await.unwrap()).await.unwrap()
+}
+
 async fn check(tracer: &Tracer, store: &SqlStore, witnesses: &Actors<Witness>) {
     let request = async {
         tracer.note("request");
@@ -130,7 +137,7 @@ async fn on_postgres_calls_and_mail_continue_a_trace_and_a_reminder_begins_its_o
     let Some(server) = Server::start() else { return };
     let tracer = Tracer::default();
     let _installed = tracer.install();
-    let store = SqlStore::open(server.url("postgres").as_str()).await.unwrap();
+    let store = open(server.url("postgres").as_str()).await;
     let durables = Durables::start(&tracer.system("site"), store.clone()).await.unwrap();
     check(&tracer, &store, &durables.run_with(tracer.options()).await.unwrap()).await;
 }
@@ -143,10 +150,11 @@ async fn a_trace_continues_on_the_node_that_holds_the_actor() {
     let _installed = tracer.install();
     let start = async |name: &str, seeds: Vec<String>| {
         let node = Node::dev(name).system(tracer.system(name)).listen("127.0.0.1:0");
-        let node = node.join(seeds).start().await.unwrap();
-        let store = SqlStore::open(&url).await.unwrap();
+        let node = fixture::node(node).join(seeds).start().await.unwrap();
+        let store = open(&url).await;
         let owned = Ownership::builder(&node).shared_log(StoreLog::new(store.clone()));
-        let durables = Durables::start(&owned.start().await.unwrap(), store.clone()).await.unwrap();
+        let owned = owned.lease(LEASE).start_within(PATIENCE).start().await.unwrap();
+        let durables = Durables::start(&owned, store.clone()).await.unwrap();
         (node, store, durables)
     };
     let (first, _, holder) = start("holder", Vec::new()).await;

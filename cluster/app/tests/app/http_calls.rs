@@ -13,6 +13,8 @@ use umbel::services::{CallError, Failure};
 use umbel::{App, AskError};
 use umbel_testkit::log::Warnings;
 
+use crate::fixture::{self, PATIENCE};
+
 #[tokio::test]
 async fn each_error_of_a_call_has_its_status_and_hides_inner_text() {
     let secret = || "secret".to_owned();
@@ -114,13 +116,13 @@ async fn add(
     Path(amount): Path<u64>,
     id: IdempotencyKey,
 ) -> Result<Json<u64>, Problem> {
-    Ok(Json(app.get::<Till>("one").add(amount).once(id).within(Duration::from_secs(30)).await?))
+    Ok(Json(app.get::<Till>("one").add(amount).once(id).within(PATIENCE).await?))
 }
 
 #[tokio::test]
 async fn a_request_that_is_repeated_with_its_key_takes_effect_once() {
     let folder = tempfile::tempdir().unwrap();
-    let builder = App::builder("shop").durable::<Till>().isolated(folder.path());
+    let builder = fixture::app("shop", folder.path(), "").durable::<Till>();
     let app = builder.routes(Router::new().route("/{amount}", post(add))).start().await.unwrap();
     let client = reqwest::Client::new();
     for (amount, keys, status, wanted) in [
@@ -142,5 +144,5 @@ async fn a_request_that_is_repeated_with_its_key_takes_effect_once() {
         assert_eq!(response.status(), status, "{keys:?}");
         assert!(response.text().await.unwrap().contains(wanted), "{keys:?}");
     }
-    app.shutdown(Duration::from_secs(60)).await;
+    app.shutdown(PATIENCE).await;
 }

@@ -29,6 +29,8 @@ use umbel::modules::{
 };
 use umbel::services::{Failure, ServiceHost};
 
+use crate::fixture;
+
 /// A deadline that no test waits for.
 const HOUR: Duration = Duration::from_secs(3600);
 const SHORT: Duration = Duration::from_millis(100);
@@ -214,8 +216,8 @@ async fn a_websocket_whose_handler_does_not_end_is_cut_off() {
 #[tokio::test]
 async fn the_events_of_a_get_end_cleanly_after_the_last_one() {
     let folder = tempfile::tempdir().unwrap();
-    let app = umbel::App::builder("shop").module(|| Chat(Arc::new(Semaphore::new(0))));
-    let runtime = app.isolated(folder.path()).start().await.unwrap().runtime().clone();
+    let app = fixture::app("shop", folder.path(), "").module(|| Chat(Arc::new(Semaphore::new(0))));
+    let runtime = app.start().await.unwrap().runtime().clone();
     let url = format!("http://{}/events", runtime.http_addresses()[0]);
     let response = reqwest::get(url).await.unwrap();
     assert!(soon(runtime.shutdown(HOUR)).await);

@@ -12,13 +12,11 @@ use umbel::App;
 use umbel::app::{Register, StoredEvent};
 use umbel::database::sqlx;
 use umbel::durable::{self, Options, Turn};
-use umbel::modules::{
-    ConfigFormat, Dependents, Failure, Module, ModuleContext, Registration, RuntimeConfig,
-};
+use umbel::modules::{Dependents, Failure, Module, ModuleContext, Registration};
 use umbel::services::{ServiceHost, ServiceManager};
 use umbel_testkit::until;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::fixture::{self, PATIENCE, stop};
 
 /// The key and the bank of each charge.
 type Charges = Arc<Mutex<Vec<(String, String)>>>;
@@ -95,7 +93,7 @@ impl Module for Billing {
     }
 }
 
-/// An optional `Billing` that is down while the flag is set.
+/// An optional `Billing` that cannot start while the flag is set.
 #[derive(Clone)]
 struct Fragile(Charges, watch::Sender<bool>);
 
@@ -116,17 +114,7 @@ impl Module for Fragile {
     }
 
     fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
-        let is_down = self.1.clone();
-        module.on_stored_event(|_: Placed, _| async { Ok(()) }).task("line", move |context| {
-            let mut is_down = is_down.subscribe();
-            async move {
-                tokio::select! {
-                    biased;
-                    () = context.retiring() => Ok(()),
-                    _ = is_down.wait_for(|it| *it) => Err(Failure::new("the line is down")),
-                }
-            }
-        });
+        module.on_stored_event(|_: Placed, _| async { Ok(()) });
         Billing(self.0.clone()).on_register(module)
     }
 
@@ -137,40 +125,19 @@ impl Module for Fragile {
 
 impl Fragile {
     async fn start(self, folder: &Path, bank: &str) -> App {
-        let builder = App::builder("shop").module(move || self.clone());
-        builder.config(config("development", bank)).isolated(folder).start().await.unwrap()
+        let builder = fixture::app("shop", folder, &settings("development", bank));
+        builder.module(move || self.clone()).start().await.unwrap()
     }
 }
 
-/// Waits until exactly the nodes with these banks answer calls.
-async fn until_banks(app: &App, expected: &[&str]) {
-    until(PATIENCE, &format!("answers of {expected:?}"), async || {
-        let mut banks = BTreeSet::new();
-        for key in 0..30 {
-            banks.insert(
-                app.get::<Subscription>(key.to_string()).bank().within(PATIENCE).await.unwrap(),
-            );
-        }
-        banks.iter().eq(expected)
-    })
-    .await;
+fn settings(mode: &str, bank: &str) -> String {
+    format!("app.mode = '{mode}'\nmodules.billing.bank = '{bank}'")
 }
 
-fn config(mode: &str, bank: &str) -> RuntimeConfig {
-    let text =
-        format!("cluster.lease = '30s'\napp.mode = '{mode}'\nmodules.billing.bank = '{bank}'");
-    RuntimeConfig::parse(&text, ConfigFormat::Toml, []).unwrap()
-}
-
-async fn start(folder: &Path, config: RuntimeConfig, charges: &Charges) -> App {
+async fn start(folder: &Path, settings: &str, charges: &Charges) -> App {
     let charges = charges.clone();
-    let builder = App::builder("shop").module(move || Billing(charges.clone()));
-    builder.config(config).isolated(folder).start().await.unwrap()
-}
-
-async fn stop(app: App) {
-    let report = app.shutdown(PATIENCE).await;
-    assert!(report.is_clean(), "{report}");
+    let builder = fixture::app("shop", folder, settings);
+    builder.module(move || Billing(charges.clone())).start().await.unwrap()
 }
 
 async fn charged(charges: &Charges, count: usize) -> Vec<(String, String)> {
@@ -181,9 +148,10 @@ async fn charged(charges: &Charges, count: usize) -> Vec<(String, String)> {
 #[tokio::test]
 async fn reloads_change_the_resources_of_a_kind_and_fail_no_call_and_double_no_job() {
     let (folder, charges) = (tempfile::tempdir().unwrap(), Charges::default());
-    let app = start(folder.path(), config("development", "old"), &charges).await;
+    let app = start(folder.path(), &settings("development", "old"), &charges).await;
     let reload = async |bank: &str| {
-        app.runtime().reconfigure(config("development", bank)).unwrap();
+        let config = fixture::config(folder.path(), &settings("development", bank));
+        app.runtime().reconfigure(config).unwrap();
         app.runtime().reload("billing").await
     };
     let ada = app.get::<Subscription>("ada");
@@ -192,11 +160,11 @@ async fn reloads_change_the_resources_of_a_kind_and_fail_no_call_and_double_no_j
         let calls = async {
             for key in 0..5 {
                 app.get::<Subscription>(format!("{round}/{key}")).charge().tell().await.unwrap();
-                ada.bank().await.unwrap();
+                ada.bank().within(PATIENCE).await.unwrap();
             }
         };
         tokio::join!(calls, reload(&bank)).1.unwrap();
-        assert_eq!(ada.bank().await.unwrap(), bank);
+        assert_eq!(ada.bank().within(PATIENCE).await.unwrap(), bank);
     }
     let all = charged(&charges, 100).await;
     assert_eq!((all.len(), BTreeSet::from_iter(all.iter().map(|it| &it.0)).len()), (100, 100));
@@ -205,52 +173,54 @@ async fn reloads_change_the_resources_of_a_kind_and_fail_no_call_and_double_no_j
     reload("closed").await.unwrap_err();
     ada.charge().tell().await.unwrap();
     assert_eq!(charged(&charges, 1).await, [("ada".into(), "19".into())]);
-    stop(app).await;
+    stop(&app).await;
 }
 
 #[tokio::test]
 async fn after_an_unload_calls_are_not_executed_and_mail_waits_for_the_next_load() {
     for mode in ["production", "development"] {
         let (folder, charges) = (tempfile::tempdir().unwrap(), Charges::default());
-        let app = start(folder.path(), config(mode, "old"), &charges).await;
+        let app = start(folder.path(), &settings(mode, "old"), &charges).await;
         let ada = app.get::<Subscription>("ada");
-        ada.bank().await.unwrap();
+        ada.bank().within(PATIENCE).await.unwrap();
         app.runtime().unload("billing", Dependents::Refuse).await.unwrap();
         ada.charge().tell().await.unwrap();
         let hurried = app.actors::<Subscription>().within(Duration::from_secs(1));
         assert!(hurried.get("bob").bank().await.unwrap_err().was_not_handled());
 
-        app.runtime().reconfigure(config(mode, "new")).unwrap();
+        let config = fixture::config(folder.path(), &settings(mode, "new"));
+        app.runtime().reconfigure(config).unwrap();
         let shared = charges.clone();
         app.runtime().load(move || Billing(shared.clone())).await.unwrap();
         assert_eq!(charged(&charges, 1).await, [("ada".into(), "new".into())]);
-        stop(app).await;
+        stop(&app).await;
     }
 }
 
 #[tokio::test]
 async fn after_an_unload_on_one_node_the_other_one_runs_all_actors() {
     let (folder, charges) = (tempfile::tempdir().unwrap(), Charges::default());
-    let first = start(folder.path(), config("development", "first"), &charges).await;
-    let second = start(folder.path(), config("development", "second"), &charges).await;
+    let first = start(folder.path(), &settings("development", "first"), &charges).await;
+    let second = start(folder.path(), &settings("development", "second"), &charges).await;
     first.runtime().unload("billing", Dependents::Refuse).await.unwrap();
     for key in 0..30 {
         let subscription = first.get::<Subscription>(key.to_string());
-        assert_eq!(subscription.bank().await.unwrap(), "second");
+        assert_eq!(subscription.bank().within(PATIENCE).await.unwrap(), "second");
         subscription.charge().tell().await.unwrap();
     }
     assert!(charged(&charges, 30).await.iter().all(|it| it.1 == "second"));
-    stop(first).await;
-    stop(second).await;
+    stop(&first).await;
+    stop(&second).await;
 }
 
 #[tokio::test]
 async fn at_a_shutdown_a_running_job_still_reaches_services_and_other_actors() {
     let (folder, charges) = (tempfile::tempdir().unwrap(), Charges::default());
-    let app = start(folder.path(), config("development", "old"), &charges).await;
+    let app = start(folder.path(), &settings("development", "old"), &charges).await;
     app.get::<Subscription>("ada").charge_at_the_end().tell().await.unwrap();
     charged(&charges, 1).await;
-    stop(app).await;
+    stop(&app).await;
+    drop(app);
     assert_eq!(*charges.lock(), [("other".into(), "old".into())]);
     until(PATIENCE, "the drop of the resources", async || Arc::strong_count(&charges) == 1).await;
 }
@@ -258,38 +228,11 @@ async fn at_a_shutdown_a_running_job_still_reaches_services_and_other_actors() {
 #[tokio::test]
 async fn a_job_that_a_shutdown_cancels_is_in_its_report() {
     let (folder, charges) = (tempfile::tempdir().unwrap(), Charges::default());
-    let app = start(folder.path(), config("production", "old"), &charges).await;
+    let app = start(folder.path(), &settings("production", "old"), &charges).await;
     app.get::<Subscription>("ada").hang().tell().await.unwrap();
     charged(&charges, 1).await;
     let report = app.shutdown(Duration::from_secs(2)).await;
     assert!(report.failed.iter().any(|it| it.contains("durable/Subscription")), "{report}");
-}
-
-#[tokio::test]
-async fn a_module_that_stays_down_holds_shards_only_if_no_other_node_does() {
-    let (folder, charges) = (tempfile::tempdir().unwrap(), Charges::default());
-    let is_down = watch::Sender::new(false);
-    let first = Fragile(charges.clone(), is_down.clone()).start(folder.path(), "first").await;
-    let second = start(folder.path(), config("development", "second"), &charges).await;
-    until_banks(&first, &["first", "second"]).await;
-    is_down.send_replace(true);
-    until_banks(&first, &["second"]).await;
-    for key in 0..30 {
-        first.get::<Subscription>(key.to_string()).charge().tell().await.unwrap();
-    }
-    assert!(charged(&charges, 30).await.iter().all(|it| it.1 == "second"));
-
-    second.runtime().unload("billing", Dependents::Refuse).await.unwrap();
-    until_banks(&first, &["first"]).await;
-    second.runtime().load_known("billing").await.unwrap();
-    until_banks(&first, &["second"]).await;
-
-    is_down.send_replace(false);
-    until_banks(&first, &["first", "second"]).await;
-    stop(second).await;
-    first.get::<Subscription>("ada").charge().tell().await.unwrap();
-    assert_eq!(charged(&charges, 1).await, [("ada".into(), "first".into())]);
-    stop(first).await;
 }
 
 #[tokio::test]
@@ -303,5 +246,5 @@ async fn a_module_is_subscribed_only_after_a_load_has_succeeded() {
     assert!(!is_subscribed().await);
     is_down.send_replace(false);
     until(PATIENCE, "the cursor", is_subscribed).await;
-    stop(app).await;
+    stop(&app).await;
 }

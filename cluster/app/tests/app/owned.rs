@@ -1,18 +1,17 @@
 //! Entities and singletons follow the reloads and the unload of their module, and the settings of their node.
 
 use std::path::Path;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use umbel::app::{AppBuilder, Register};
 use umbel::methods::Error;
-use umbel::modules::{ConfigFormat, Dependents, Failure, Module, Registration, RuntimeConfig};
+use umbel::modules::{Dependents, Failure, Module, Registration};
 use umbel::ownership::{EntityContext, EntityOptions};
 use umbel::{App, AskError};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::fixture::{self, PATIENCE, SHORT_LEASE, stop};
 
 #[derive(Deserialize)]
 struct Settings {
@@ -55,15 +54,12 @@ impl Module for Till {
     }
 }
 
-fn config(fee: u32, workers: u16) -> RuntimeConfig {
-    let text =
-        format!("cluster.lease = '60s'\nmodules.till = {{ fee = {fee}, workers = {workers} }}");
-    RuntimeConfig::parse(&text, ConfigFormat::Toml, []).unwrap()
+fn settings(fee: u32, workers: u16) -> String {
+    format!("modules.till = {{ fee = {fee}, workers = {workers} }}")
 }
 
 async fn start(folder: &Path, fee: u32) -> App {
-    let builder = App::builder("shop").module(|| Till).config(config(fee, 1));
-    builder.isolated(folder).start().await.unwrap()
+    fixture::app("shop", folder, &settings(fee, 1)).module(|| Till).start().await.unwrap()
 }
 
 /// Returns the items of a cart, its fee, and the fee of the clerk.
@@ -77,6 +73,7 @@ async fn call(app: &App) -> Result<[u32; 3], Error> {
 async fn reloads_change_the_resources_and_fail_no_call_and_keep_the_states_of_entities() {
     let folder = tempfile::tempdir().unwrap();
     let app = start(folder.path(), 0).await;
+    let config = |fee, workers| fixture::config(folder.path(), &settings(fee, workers));
     for fee in 1..=20 {
         app.runtime().reconfigure(config(fee, 1)).unwrap();
         let caller = app.clone();
@@ -103,7 +100,7 @@ async fn reloads_change_the_resources_and_fail_no_call_and_keep_the_states_of_en
 #[tokio::test]
 async fn a_process_without_the_module_reaches_its_actors_across_unloads_and_loads() {
     let folder = tempfile::tempdir().unwrap();
-    let front = App::builder("shop").isolated(folder.path()).start().await.unwrap();
+    let front = fixture::app("shop", folder.path(), "").start().await.unwrap();
     assert!(matches!(call(&front).await, Err(Error::Ask(AskError::NoOwner))));
     let first = start(folder.path(), 1).await;
     assert_eq!(call(&front).await.unwrap(), [1, 1, 1]);
@@ -113,8 +110,7 @@ async fn a_process_without_the_module_reaches_its_actors_across_unloads_and_load
     assert_eq!(call(&front).await.unwrap(), [2, 2, 2]);
 
     first.runtime().load_known("till").await.unwrap();
-    let report = second.shutdown(PATIENCE).await;
-    assert!(report.is_clean(), "{report}");
+    stop(&second).await;
     assert_eq!(call(&front).await.unwrap(), [3, 1, 1]);
     tokio::join!(first.shutdown(PATIENCE), front.shutdown(PATIENCE));
 }
@@ -147,8 +143,8 @@ async fn start_stuck(builder: AppBuilder) -> (App, CancellationToken) {
 #[tokio::test]
 async fn with_move_within_a_stuck_singleton_is_killed_after_that_time() {
     let folder = tempfile::tempdir().unwrap();
-    let builder = App::builder("shop").isolated(folder.path()).setting("cluster.lease", "60s");
-    let (app, _) = start_stuck(builder.setting("cluster.move_within", "2s")).await;
+    let builder = fixture::app("shop", folder.path(), "cluster.move_within = '2s'");
+    let (app, _) = start_stuck(builder).await;
     let report = app.shutdown(PATIENCE).await;
     assert!(report.to_string().contains("its work within 2s"), "{report}");
 }
@@ -158,11 +154,10 @@ async fn with_move_within_a_stuck_singleton_is_killed_after_that_time() {
 async fn with_a_freeze_max_of_zero_a_singleton_is_killed_with_the_lease() {
     let Some(mut server) = umbel_testkit::postgres::Server::start() else { return };
     let folder = tempfile::tempdir().unwrap();
-    let builder = App::builder("shop")
-        .isolated(folder.path())
-        .setting("app.mode", "production")
-        .setting("database.url", server.url("postgres"))
-        .setting("cluster.freeze_max", "0s");
+    let url = server.url("postgres");
+    let cluster = format!("{{ lease = '{SHORT_LEASE}', freeze_max = '0s' }}");
+    let settings = format!("app.mode = 'production'\ndatabase.url = '{url}'\ncluster = {cluster}");
+    let builder = fixture::app("shop", folder.path(), &settings);
     let (_app, killed) = start_stuck(builder).await;
     server.stop();
     timeout(PATIENCE, killed.cancelled()).await.unwrap();

@@ -13,10 +13,10 @@ use umbel::cluster::{
     Authority, Extension, Identity, IssueOptions, MemoryNetwork, NodeConfig, NodeId,
 };
 use umbel::live::{Change, FeedError, MemberId, Presence};
-use umbel::{App, Node, System};
+use umbel::{Node, System};
 use umbel_testkit::{size, until};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::fixture::{self, PATIENCE};
 
 /// Two places at which members join.
 enum Sites {
@@ -28,12 +28,7 @@ impl Sites {
     async fn with_tls() -> Self {
         let authority = Authority::create("chat".parse().unwrap()).unwrap();
         let node = |name: &str| {
-            let mut config = NodeConfig {
-                frame_bytes_max: 4096,
-                handshake_deadline: PATIENCE,
-                ..NodeConfig::default()
-            };
-            config.peers.silence_max = PATIENCE;
+            let config = NodeConfig { frame_bytes_max: 4096, ..fixture::node_config() };
             let credentials =
                 authority.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap();
             Node::builder()
@@ -311,7 +306,7 @@ async fn a_malformed_packet_ends_only_its_link() {
 #[tokio::test]
 async fn an_application_has_the_rooms_of_its_node() {
     let folder = tempfile::tempdir().unwrap();
-    let app = App::builder("chat").isolated(folder.path()).start().await.unwrap();
+    let app = fixture::app("chat", folder.path(), "").start().await.unwrap();
     let _member = app.presence("hall").join(());
     gather(&mut app.node().presence::<()>("hall").watch(), 1).await;
     assert!(app.shutdown(PATIENCE).await.is_clean());

@@ -4,7 +4,6 @@
 use std::future::pending;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::tempdir;
@@ -18,10 +17,12 @@ use umbel::modules::{Failure, Module, ModuleContext, RuntimeOptions};
 use umbel_testkit::receiver::Receiver;
 
 use crate::deployments::certified;
-
-const LONG: Duration = Duration::from_secs(90);
+use crate::fixture::{self, PATIENCE, SHORT_LEASE};
 
 const PROGRAM: &str = "TEST_APP_PROGRAM";
+
+/// The variables of a process that follows another on the same database.
+const RESTARTING: &[(&str, &str)] = &[("UMBEL_RUNTIME_CLUSTER__LEASE", SHORT_LEASE)];
 
 struct Stuck;
 
@@ -38,7 +39,7 @@ impl Module for Stuck {
 /// Runs the application instead of the test, if this is the process that the test has started.
 async fn be_the_child() {
     let Ok(program) = std::env::var(PROGRAM) else { return };
-    let app = App::builder("shop");
+    let app = App::builder("shop").with_node(fixture::node);
     let ended = match program.as_str() {
         "loop" => {
             app.start().await.unwrap();
@@ -98,7 +99,8 @@ impl Process {
     fn start(folder: &Path, program: &str, variables: &[(&str, &str)]) -> Self {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", "--nocapture", std::thread::current().name().unwrap()]);
-        command.env_clear().env(PROGRAM, program).envs(variables.iter().copied());
+        command.env_clear().env(PROGRAM, program);
+        command.envs(fixture::variables()).envs(variables.iter().copied());
         command
             .env("UMBEL_STATE_DIR", folder.join("state"))
             .env("UMBEL_RUN_DIR", folder.join("run"));
@@ -118,7 +120,7 @@ impl Process {
                 }
             }
         };
-        timeout(LONG, reading).await.expect(text)
+        timeout(PATIENCE, reading).await.expect(text)
     }
 
     async fn status_after(self, signal: Signal) -> Option<i32> {
@@ -134,7 +136,7 @@ impl Process {
             }
             self.child.wait().await.unwrap().code()
         };
-        timeout(LONG, ending).await.unwrap()
+        timeout(PATIENCE, ending).await.unwrap()
     }
 }
 
@@ -143,7 +145,7 @@ async fn a_main_with_its_own_loop_restarts_after_a_kill_and_exits_at_a_signal() 
     be_the_child().await;
     let folder = tempdir().unwrap();
     for (signal, status) in [(Signal::KILL, None), (Signal::TERM, Some(0))] {
-        let mut process = Process::start(folder.path(), "loop", &[]);
+        let mut process = Process::start(folder.path(), "loop", RESTARTING);
         assert_eq!(process.prints("shop is ready").await, "");
         assert_eq!(process.status_after(signal).await, status);
     }
@@ -199,7 +201,7 @@ async fn variables_complete_the_file_and_traces_are_exported_before_the_exit() {
     let probes = process.prints("the probes are at ").await;
     let port = process.prints("shop is ready at http://127.0.0.1:").await;
     let client =
-        reqwest::Client::builder().no_proxy().tls_certs_only([]).timeout(LONG).build().unwrap();
+        reqwest::Client::builder().no_proxy().tls_certs_only([]).timeout(PATIENCE).build().unwrap();
     let get = async |url: String| client.get(url).send().await.unwrap().text().await.unwrap();
     assert_eq!(get(format!("http://127.0.0.1:{port}")).await, "hello");
     assert!(get(format!("{probes}/metrics")).await.contains("umbel_http"));
@@ -333,7 +335,7 @@ async fn a_node_that_starts_on_a_standby_is_ready_after_the_promotion() {
 
 /// Runs a process until it is ready, and returns its log up to then.
 async fn log_of_start(folder: &Path) -> String {
-    let mut process = Process::start(folder, "loop", &[]);
+    let mut process = Process::start(folder, "loop", RESTARTING);
     let mut log = String::new();
     while !log.contains("shop is ready") {
         log += &process.prints("").await;

@@ -13,12 +13,13 @@ use umbel::app::{Delivery, Publish, Register, StoredEvent};
 use umbel::database::Migration;
 use umbel::database::sqlx::{self, AnyConnection, AssertSqlSafe};
 use umbel::durable::{self, Options, Page, Store, Turn, Which};
-use umbel::modules::{ConfigFormat, Dependents, Failure, Module, Registration, RuntimeConfig};
+use umbel::modules::{Dependents, Failure, Module, Registration};
 use umbel::telemetry::{OpenTelemetryTraces, Telemetry};
 use umbel_testkit::postgres::Server;
 use umbel_testkit::until;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+use crate::fixture::{self, PATIENCE, SHORT_LEASE, stop};
+
 const TABLES: &[Migration] =
     &[Migration::new(1, "done", "CREATE TABLE done (module TEXT, number BIGINT)")];
 
@@ -113,18 +114,17 @@ impl Site {
     }
 
     async fn start(&self, modules: &[Named]) -> App {
-        let url = self.1.as_ref().map(|it| format!("database.url = '{}'", it.url("postgres")));
-        let config =
-            RuntimeConfig::parse(&url.unwrap_or_default(), ConfigFormat::Toml, []).unwrap();
-        let app = App::builder("shop").config(config).migrations(TABLES).durable::<Shop>();
-        let app = modules.iter().cloned().fold(app, |app, it| app.module(move || it.clone()));
-        app.isolated(self.0.path()).start().await.unwrap()
+        self.start_with("", modules).await
     }
-}
 
-async fn stop(app: App) {
-    let report = app.shutdown(PATIENCE).await;
-    assert!(report.is_clean(), "{report}");
+    async fn start_with(&self, settings: &str, modules: &[Named]) -> App {
+        let url = self.1.as_ref().map(|it| format!("database.url = '{}'", it.url("postgres")));
+        let settings = format!("{settings}\n{}", url.unwrap_or_default());
+        let app = fixture::app("shop", self.0.path(), &settings);
+        let app = app.migrations(TABLES).durable::<Shop>();
+        let app = modules.iter().cloned().fold(app, |app, it| app.module(move || it.clone()));
+        app.start().await.unwrap()
+    }
 }
 
 async fn publish(app: &App, orders: impl IntoIterator<Item = i64>) {
@@ -189,16 +189,16 @@ async fn each_module_handles_each_committed_event_once_on_two_replicas(site: Sit
 
     let second = site.start(&[billing, subscriber("mail")]).await;
     for order in 20..40 {
-        first.get::<Shop>(order.to_string()).place(order).await.unwrap();
+        first.get::<Shop>(order.to_string()).place(order).within(PATIENCE).await.unwrap();
     }
     second.runtime().reload("billing").await.unwrap();
     until_done(&first, "billing", 0..40).await;
     publish(&first, [40, 40]).await;
-    stop(first).await;
+    stop(&first).await;
     until_done(&second, "billing", (0..=40).chain([40])).await;
     until_done(&second, "mail", (0..=40).chain([40])).await;
-    assert_eq!(second.get::<Shop>("count").add(0).await.unwrap(), 42);
-    stop(second).await;
+    assert_eq!(second.get::<Shop>("count").add(0).within(PATIENCE).await.unwrap(), 42);
+    stop(&second).await;
 }
 
 async fn a_dead_letter_blocks_nothing_and_its_late_retry_repeats_no_sql(site: Site) {
@@ -226,7 +226,7 @@ async fn a_dead_letter_blocks_nothing_and_its_late_retry_repeats_no_sql(site: Si
     until_rows(&app, 1, "umbel_receipt").await;
     assert_eq!(app.store().retry("events/billing/placed", Which::All, 0).await, Ok(3));
     until_done(&app, "billing", 0..6).await;
-    stop(app).await;
+    stop(&app).await;
 }
 
 async fn a_module_that_was_down_gets_its_events_and_a_dead_letter_for_expired_ones(site: Site) {
@@ -240,14 +240,15 @@ async fn a_module_that_was_down_gets_its_events_and_a_dead_letter_for_expired_on
     until_rows(&app, 1, "umbel_event").await;
     execute(&app, "UPDATE umbel_event SET at = at - 2 * 3600000").await;
     publish(&app, [4]).await;
-    stop(app).await;
+    stop(&app).await;
 
-    let app = site.start(&[subscriber("billing"), subscriber("new")]).await;
+    let lease = format!("cluster.lease = '{SHORT_LEASE}'");
+    let app = site.start_with(&lease, &[subscriber("billing"), subscriber("new")]).await;
     until_done(&app, "billing", [3, 4]).await;
     until_done(&app, "new", [4]).await;
     until_dead(&app, 1, "3 events expired").await;
     until_rows(&app, 1, "umbel_mail").await;
-    stop(app).await;
+    stop(&app).await;
 }
 
 async fn events_of_one_key_keep_their_order_and_unstorable_ones_are_refused(site: Site) {
@@ -281,7 +282,7 @@ async fn events_of_one_key_keep_their_order_and_unstorable_ones_are_refused(site
     }
     drop(connection);
     until_done(&app, "ordered", [0; 8]).await;
-    stop(app).await;
+    stop(&app).await;
 }
 
 async fn rows_of_format_1_are_handled(site: Site) {
@@ -292,7 +293,7 @@ async fn rows_of_format_1_are_handled(site: Site) {
     until_dead(&app, 1, "missing field").await;
     until_dead(&app, 1, "5 events expired").await;
     until_done(&app, "billing", [1, 2]).await;
-    stop(app).await;
+    stop(&app).await;
 }
 
 async fn copy(connection: &mut AnyConnection, page: &Page) -> Result<(), durable::Failure> {
@@ -331,7 +332,7 @@ async fn a_projection_follows_the_reload_and_the_unload_of_its_module(site: Site
     until_rows(&app, 2, "done WHERE module <> 'copy'").await;
     app.runtime().load_known("report").await.unwrap();
     until_rows(&app, 5, "done WHERE module <> 'copy'").await;
-    stop(app).await;
+    stop(&app).await;
 }
 
 macro_rules! on_both {
@@ -373,7 +374,7 @@ async fn on_sqlite_a_durable_call_in_the_transaction_fails_with_advice() {
     publish(&app, [1]).await;
     until_dead(&app, 1, "before or after `transact`").await;
     until_done(&app, "mail", [1]).await;
-    stop(app).await;
+    stop(&app).await;
 }
 
 #[tokio::test]
@@ -395,14 +396,9 @@ async fn when_a_handler_blocks_sqlite_a_later_writer_passes_its_queued_transacti
         }
     };
     let folder = TempDir::new().unwrap();
-    let app = App::builder("shop")
-        .isolated(folder.path())
-        .setting("app.mode", "production")
-        .setting("database.url", format!("sqlite:{}", folder.path().join("shop.db").display()))
-        // No transaction leaves the queue by a timeout.
-        .setting("database.busy_within", "2m")
-        .on_stored_event_with(attempts(1), block);
-    let app = app.start().await.unwrap();
+    // With the fixture's `busy_within`, no transaction leaves the queue by a timeout.
+    let app = fixture::app("shop", folder.path(), "app.mode = 'production'");
+    let app = app.on_stored_event_with(attempts(1), block).start().await.unwrap();
     publish(&app, [1; EVENTS]).await;
     until(PATIENCE, "all are queued", async || queued.load(Ordering::Relaxed) == EVENTS).await;
     let _writer = app.database().begin().await.unwrap();
@@ -425,10 +421,11 @@ async fn a_shutdown_lets_the_running_page_commit() {
     let app = site.start(&[report]).await;
     app.get::<Shop>("a").add(1).await.unwrap();
     until(PATIENCE, "the page", async || has_begun.load(Ordering::Relaxed)).await;
-    stop(app).await;
-    let app = site.start(&[]).await;
+    stop(&app).await;
+    // A production process on SQLite waits for no earlier leader.
+    let app = site.start_with("app.mode = 'production'", &[]).await;
     until_done(&app, "copy", [1]).await;
-    stop(app).await;
+    stop(&app).await;
 }
 
 #[tokio::test]
@@ -453,7 +450,7 @@ async fn a_handler_runs_in_the_trace_of_its_publisher() {
         trace().unwrap()
     };
     until_done(&app, "traced", [request.instrument(info_span!("request")).await; 2]).await;
-    stop(app).await;
+    stop(&app).await;
 }
 
 /// Subscribes a handler whose first attempts wait until `count` of them run.
@@ -477,7 +474,7 @@ async fn equal_events_without_a_key_are_handled_at_the_same_time() {
     let app = site.start(&[together]).await;
     publish(&app, [7; 8]).await;
     until_done(&app, "together", [7; 8]).await;
-    stop(app).await;
+    stop(&app).await;
 }
 
 #[tokio::test]
@@ -489,5 +486,5 @@ async fn a_subscriber_keeps_a_concurrency_that_equals_the_default_of_durable_act
     let app = site.start(&[wide]).await;
     publish(&app, 0..33).await;
     until_done(&app, "wide", 0..33).await;
-    stop(app).await;
+    stop(&app).await;
 }

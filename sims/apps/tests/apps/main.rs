@@ -1,0 +1,9 @@
+//! Whole applications in the simulation. A plain `cargo test` runs these tests.
+#![cfg(target_os = "linux")]
+
+mod agent_ends;
+mod agents;
+mod kinds;
+mod machine;
+#[expect(dead_code, reason = "the README's program has a `main`")]
+mod readme;
