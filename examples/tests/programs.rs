@@ -128,12 +128,14 @@ async fn services_reject_when_full_fall_back_when_down_and_recover() {
 
 #[tokio::test]
 async fn bank_finds_the_bug_of_the_naive_bank_and_none_in_the_careful_one() {
-    let printed = run_with("bank", &["story", "5"]).await;
+    let seeds = umbel_testkit::size("1", "5");
+    let printed = run_with("bank", &["story", seeds]).await;
+    let passed = format!("the careful bank: {seeds} seeds");
     let story = [
         "invariant=the-sum-of-all-accounts",
         "a second time: branch add",
         "replay: cargo run",
-        "the careful bank: 5 seeds",
+        passed.as_str(),
     ];
     for line in story {
         assert!(printed.contains(line), "{line:?} is not in\n{printed}");

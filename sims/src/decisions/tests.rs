@@ -37,7 +37,7 @@ fn linked_at(world: &mut World, second: u64) {
 
 #[test]
 fn after_any_faults_every_pair_has_exactly_one_link() {
-    for seed in 0..60 {
+    for seed in 0..umbel_testkit::size(12, 60) {
         let run = Decisions::new().run(seed);
         assert!(run.ok, "{run}");
         let pair = Decisions::new().run_nodes(seed, Chance::new(seed), 2);
@@ -60,7 +60,7 @@ fn a_stable_cluster_does_not_change() {
         let decided = lines.into_iter().filter(|line| line.contains(" decides "));
         decided.filter(|line| kinds.iter().any(|kind| line.contains(kind))).collect::<Vec<_>>()
     };
-    for seed in 0..8 {
+    for seed in 0..umbel_testkit::size(2, 8) {
         let mut world = world(5, seed, true);
         world.loses_handshakes = true;
         world.run_until(Duration::from_secs(30));
@@ -98,7 +98,7 @@ fn partitioned(seed: u64, nodes: usize, first: usize) -> Vec<usize> {
 
 #[test]
 fn after_a_partition_into_halves_one_half_begins_new_incarnations() {
-    for seed in 0..4 {
+    for seed in 0..umbel_testkit::size(1, 4) {
         for half in [1, 2, 5] {
             let renewed = partitioned(seed, 2 * half, half);
             let halves = [0..half, half..2 * half].map(Vec::from_iter);
@@ -109,7 +109,7 @@ fn after_a_partition_into_halves_one_half_begins_new_incarnations() {
 
 #[test]
 fn after_a_partition_only_the_smaller_side_begins_new_incarnations() {
-    for seed in 0..4 {
+    for seed in 0..umbel_testkit::size(1, 4) {
         for (nodes, few) in [(3, 1), (5, 1), (5, 2), (10, 1)] {
             assert_eq!(partitioned(seed, nodes, few), Vec::from_iter(0..few), "seed {seed}");
         }

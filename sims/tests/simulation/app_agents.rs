@@ -49,5 +49,7 @@ async fn talk(host: Host) -> reqwest::Result<()> {
 
 #[test]
 fn under_faults_three_applications_keep_one_conversation_with_each_prompt_once() {
-    check(|world| world.apps(3, desk).workload(|host, _| talk(host)).seeds(3));
+    check(|world| {
+        world.apps(3, desk).workload(|host, _| talk(host)).seeds(umbel_testkit::size(1, 3))
+    });
 }

@@ -53,7 +53,9 @@ async fn count(host: Host) -> reqwest::Result<()> {
 
 #[test]
 fn applications_count_each_request_once_under_faults() {
-    check(|world| world.apps(3, counter).workload(|host, _| count(host)).seeds(2));
+    check(|world| {
+        world.apps(3, counter).workload(|host, _| count(host)).seeds(umbel_testkit::size(1, 2))
+    });
 }
 
 #[test]

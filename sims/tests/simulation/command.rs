@@ -63,7 +63,8 @@ fn a_run_prints_one_json_object_per_seed_and_scenario_in_order() {
 
 #[test]
 fn the_number_of_jobs_does_not_change_the_runs() {
-    let seeds = ["run", "--scenario", "standard", "--seeds", "4", "--json", "--jobs"];
+    let count = umbel_testkit::size("2", "4");
+    let seeds = ["run", "--scenario", "standard", "--seeds", count, "--json", "--jobs"];
     let run = |jobs| umbel_sim(&[&seeds[..], &[jobs]].concat());
     assert_eq!(traces(&run("1")), traces(&run("3")));
 }

@@ -266,7 +266,7 @@ fn each_drawn_plan_is_admitted_and_can_be_parsed_again() {
 
 #[test]
 fn a_run_that_explores_is_replayed_by_its_plan() {
-    for seed in 0..6 {
+    for seed in 0..umbel_testkit::size(2, 6) {
         let world = short(seed).nodes(1, all_kinds);
         let drawn = world.run_once();
         assert_eq!(world.plan(drawn.plan()).run_once().trace, drawn.trace);

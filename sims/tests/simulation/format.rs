@@ -115,7 +115,7 @@ async fn operate(host: Host, node: Node, seed: u64) -> Checked<()> {
 
 #[test]
 fn a_raise_under_faults_keeps_the_copies_equal_the_types_apart_and_the_settings() {
-    for seed in sweep::seeds(30) {
+    for seed in sweep::seeds(umbel_testkit::size(10, 30)) {
         let world = World::new(seed).strict().nodes(3, move |host: Host| async move {
             let node = host.node().start().await?;
             let (system, competing) = (node.system().clone(), compete(host, node.clone(), seed));

@@ -10,7 +10,7 @@ fn a_world_leaves_nothing_in_ractors_tables() {
         return;
     }
     let scenario = Scenario::named("standard").expect("it is the first of the list");
-    for seed in 0..4 {
+    for seed in 0..umbel_testkit::size(2, 4) {
         let outcome = scenario.run_once(seed, &Options::default());
         assert!(outcome.ok, "{outcome}");
         let actors: Vec<_> = registry::get_all_pids().iter().map(|actor| actor.get_id()).collect();

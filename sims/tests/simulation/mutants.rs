@@ -221,7 +221,7 @@ fn planted_randomness_is_caught_by_running_a_seed_twice() {
 
 #[test]
 fn equal_seeds_give_equal_runs_and_other_seeds_other_ones() {
-    for seed in 0..20 {
+    for seed in 0..umbel_testkit::size(3, 20) {
         let (one, again) = (Decisions::new().run(seed), Decisions::new().run(seed));
         assert_eq!((&one.trace, one.events), (&again.trace, again.events));
         assert!(Decisions::new().run_twice(seed).ok);

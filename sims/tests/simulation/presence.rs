@@ -93,7 +93,7 @@ fn world(seed: u64) -> World {
 
 #[test]
 fn after_random_faults_each_node_lists_the_right_members() {
-    for seed in sweep::seeds(20) {
+    for seed in sweep::seeds(umbel_testkit::size(10, 20)) {
         let world = world(seed).faults(Faults::Random(6)).network_faults(2);
         let outcome = if seed == 0 { world.run_twice() } else { world.run() };
         assert!(outcome.ok, "{outcome}");

@@ -76,7 +76,7 @@ fn world(world: World, is_atomic: bool) -> World {
 
 #[test]
 fn queries_tell_in_and_a_projection_survive_crashes() {
-    passes(|it| world(it, true).seeds(50));
+    passes(|it| world(it, true).seeds(umbel_testkit::size(15, 50)));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn each_seed_repeats_exactly_and_leaves_no_file() {
     let folders = Arc::new(Mutex::new(Vec::new()));
     // The first run also fills the statics of libraries.
     assert!(world(World::new(0), true).run_once().ok);
-    for seed in 0..6 {
+    for seed in 0..umbel_testkit::size(2, 6) {
         let folders = folders.clone();
         let world = world(World::new(seed), true).workload(move |host, _| {
             folders.lock().push(host.directory().parent().unwrap().to_owned());

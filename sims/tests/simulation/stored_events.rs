@@ -161,13 +161,13 @@ fn after_kills_of_both_replicas_each_step_has_happened_once() {
     check(|world| {
         replicas(world, Case::Kills)
             .plan(Plan::new().at(6_000, kill(0)).at(8_000, kill(1)))
-            .seeds(2)
+            .seeds(umbel_testkit::size(1, 2))
     });
 }
 
 #[test]
 fn under_drawn_faults_each_step_happens_once() {
-    check(|world| replicas(world, Case::DrawnFaults).seeds(3));
+    check(|world| replicas(world, Case::DrawnFaults).seeds(umbel_testkit::size(1, 3)));
 }
 
 #[test]

@@ -234,10 +234,12 @@ fn shop(world: World, run: Run) -> World {
 
 #[test]
 fn while_one_node_stays_unloads_and_reloads_fail_no_call_and_lose_no_state() {
-    umbel_sims::check(|world| shop(world, Run::Calm).faults(Faults::Random(0)).seeds(6));
+    umbel_sims::check(|world| {
+        shop(world, Run::Calm).faults(Faults::Random(0)).seeds(umbel_testkit::size(1, 6))
+    });
 }
 
 #[test]
 fn under_faults_no_actor_runs_twice_and_all_end_on_nodes_that_offer_them() {
-    umbel_sims::check(|world| shop(world, Run::Faulty).seeds(12));
+    umbel_sims::check(|world| shop(world, Run::Faulty).seeds(umbel_testkit::size(2, 12)));
 }

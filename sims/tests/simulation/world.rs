@@ -94,7 +94,7 @@ fn the_standard_scenario_holds() {
 #[test]
 fn nothing_depends_on_answers_of_the_operating_system() {
     let scenario = Scenario::named("standard").expect("it is the first of the list");
-    for seed in sweep::seeds(6) {
+    for seed in sweep::seeds(umbel_testkit::size(5, 6)) {
         let outcome = scenario.run_twice(seed, &Options::default());
         assert!(outcome.ok, "{outcome}");
     }

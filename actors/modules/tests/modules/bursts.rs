@@ -85,7 +85,7 @@ async fn all_arrive(publishers: usize, events: usize, pause_every: usize, reload
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(umbel_testkit::size(4, 12)))]
     #[test]
     fn all_events_of_a_burst_are_handled_once_and_in_their_publishers_order(
         publishers in 1..4_usize,

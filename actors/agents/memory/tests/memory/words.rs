@@ -22,7 +22,8 @@ async fn a_large_space_yields_the_notes_that_a_ranking_of_all_would() {
     memory.add(&Vec::from_iter((0..10_600).map(note))).await.unwrap();
 
     let fixed = ["customer order refund", "refund 2027", "refund"].map(String::from);
-    let others = (0..30).map(|at| String::from_iter((0..2 + at % 6).map(|_| word())));
+    let count = umbel_testkit::size(6, 30);
+    let others = (0..count).map(|at| String::from_iter((0..2 + at % 6).map(|_| word())));
     for question in fixed.into_iter().chain(others) {
         let words = std::collections::BTreeSet::from_iter(question.split_whitespace());
         for tag in [None, Some("late")] {

@@ -15,8 +15,11 @@ use umbel_testkit::agents::*;
 
 use crate::port::Port;
 
-const AGENTS: u64 = 200;
-const TURNS: u64 = 1000;
+const TURNS_EACH: u64 = 5;
+
+fn agent_count() -> u64 {
+    umbel_testkit::size(50, 200)
+}
 
 #[derive(Default)]
 struct Counts {
@@ -60,7 +63,7 @@ async fn respond(State(counts): State<Arc<Mutex<Counts>>>, Json(request): Json<V
     let event = |data: Value| format!("data: {data}\n\n");
     // A stream that fails later already has the whole call, which must not run.
     let answer = event(json!({ "choices": [{ "delta": delta }] }));
-    let (mut counts, agent) = (counts.lock(), cents % AGENTS);
+    let (mut counts, agent) = (counts.lock(), cents % agent_count());
     // The agents begin at different counts, so faults come both before and after payments.
     let calls = *counts.calls.entry(agent).and_modify(|it| *it += 1).or_insert(agent);
     if !calls.is_multiple_of(3) {
@@ -84,21 +87,21 @@ async fn respond(State(counts): State<Arc<Mutex<Counts>>>, Json(request): Json<V
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn when_every_third_call_fails_and_the_server_restarts_1000_turns_are_answered_and_pay_once()
-{
+async fn when_every_third_call_fails_and_the_server_restarts_all_turns_are_answered_and_pay_once() {
+    let turns = TURNS_EACH * agent_count();
     let (place, port, counts) = (Place::new().await, Port::reserve(), Arc::default());
     let (agents, _) = start(place.builder(port.client()), desk()).await;
     let (mut server, mut customers) = (Server::start(&port, &counts), JoinSet::new());
-    for key in 0..AGENTS {
+    for key in 0..agent_count() {
         let agent = agents.get("desk", &key.to_string()).unwrap();
         customers.spawn(async move {
-            for cents in (key..TURNS).step_by(AGENTS as usize) {
+            for cents in (key..turns).step_by(agent_count() as usize) {
                 assert_eq!(say(&agent, cents.to_string()).await, format!("paid {cents}"));
             }
         });
     }
     let restarts = async {
-        for paid in [TURNS / 4, TURNS / 2] {
+        for paid in [turns / 4, turns / 2] {
             until(async || place.shop.paid.lock().len() as u64 >= paid).await;
             drop(server);
             // The address is named only in the error of a refused connection.
@@ -112,6 +115,6 @@ async fn when_every_third_call_fails_and_the_server_restarts_1000_turns_are_answ
 
     let mut paid = place.paid();
     paid.sort_unstable();
-    assert_eq!(paid, Vec::from_iter(0..TURNS));
-    assert!(counts.lock().faults >= TURNS - AGENTS);
+    assert_eq!(paid, Vec::from_iter(0..turns));
+    assert!(counts.lock().faults >= turns - agent_count());
 }

@@ -44,7 +44,8 @@ async fn random_calls_give_the_results_of_the_model_behind_pgbouncer() {
 async fn compare(site: Option<Site>) {
     let Some(site) = site else { return };
     let store = site.open().await;
-    let sequences = std::env::var("TEST_SEQUENCES").map_or(50, |it| it.parse().unwrap());
+    let sequences = std::env::var("TEST_SEQUENCES")
+        .map_or(umbel_testkit::size(20, 50), |it| it.parse().unwrap());
     let mut outcomes = BTreeSet::new();
     for seed in 0..sequences {
         let mut twins = Twins::new(&store, seed);

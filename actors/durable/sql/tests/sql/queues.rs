@@ -98,7 +98,8 @@ async fn random_reads_bring_the_starts_of_queues(site: &Site) {
     let mut dice = Dice::new(1);
     let mut pauses = BTreeMap::<_, BTreeSet<Arc<str>>>::new();
     store.claim(KINDS[0], &dice.all_shards(), 7).await.unwrap();
-    let sequences = std::env::var("TEST_SEQUENCES").map_or(50, |it| it.parse().unwrap());
+    let sequences = std::env::var("TEST_SEQUENCES")
+        .map_or(umbel_testkit::size(20, 50), |it| it.parse().unwrap());
     for _ in 0..sequences * 2 {
         let kind = dice.kind();
         let waiting = store.mail(&all_mail(kind)).await.unwrap();

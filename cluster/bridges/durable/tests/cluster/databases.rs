@@ -174,7 +174,8 @@ async fn when_all_nodes_of_a_kind_restart_an_empty_database_yields_to_the_used_o
 
 #[tokio::test(start_paused = true)]
 async fn an_empty_database_that_is_down_at_first_also_yields_to_the_used_one() {
-    for outage in [1, 8, 20].map(Duration::from_secs) {
+    let seconds = umbel_testkit::size(vec![8], vec![1, 8, 20]);
+    for outage in seconds.into_iter().map(Duration::from_secs) {
         let (cluster, store, empty) = (Cluster::new(Voters), MemoryStore::new(), Switch::default());
         let first = cluster.member("f", &[], &store).await.unwrap();
         first.counts(1).await;
