@@ -1,4 +1,4 @@
-//! `umbel run`. `cargo test --workspace` builds the command with it, `cargo test -p umbel-cli` without.
+//! `umbel run`.
 
 use std::fs;
 use std::process::Command;
@@ -19,18 +19,6 @@ fn run(arguments: &str, script: &str) -> (i32, String) {
     )
 }
 
-#[cfg(not(feature = "run"))]
-#[test]
-fn without_its_feature_run_prints_the_command_that_installs_it() {
-    let (status, text) = run("--timeout 2s a.py", "print(1)");
-    assert!(
-        status == 2
-            && text.ends_with("cargo install --locked --path cluster/console --features run\n"),
-        "{text}"
-    );
-}
-
-#[cfg(feature = "run")]
 #[test]
 fn run_reports_each_outcome_by_its_exit_status() {
     for (arguments, script, status, wanted) in [
@@ -61,7 +49,6 @@ fn run_reports_each_outcome_by_its_exit_status() {
     }
 }
 
-#[cfg(feature = "run")]
 #[test]
 fn run_saves_the_files_of_a_script_in_the_given_directory() {
     let directory = tempfile::tempdir().unwrap();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use toml::{Table, Value};
 
-use self::members::{ALL, TABLE, TESTKIT};
+use self::members::{ALL, FEATURES, TABLE, TESTKIT};
 use crate::{none, root};
 
 /// A crate of the workspace.
@@ -75,7 +75,7 @@ impl Manifests {
                 violations.push(format!("[workspace.package] {key} is not {wanted}"));
             }
         }
-        if strings(workspace.get("default-members")) != ["cluster/console"] {
+        if !strings(workspace.get("default-members")).contains(&"cluster/console") {
             violations.push("`cargo run` at the root would not run `umbel`".into());
         }
         for (name, dependency) in &table(&workspace, "dependencies") {
@@ -137,11 +137,15 @@ fn check_dependency(
     // name. All of that is in the root manifest, which is checked as well.
     // The simulator is published, and the workspace's entry of `umbel` has no version.
     let needs_version = folder == "sims" && name == FRONT_DOOR;
-    if !inherits(Some(dependency)) && !needs_version {
+    // These are mostly dependencies of dependencies.
+    let only_adds_features = member.name == FEATURES;
+    if !inherits(Some(dependency)) && !needs_version && !only_adds_features {
         violations.push(format!("{folder}: {name} is not the workspace's: say `workspace = true`"));
     }
     let allowed = if name == TESTKIT {
         in_tests
+    } else if name == FEATURES {
+        in_tests || member.ours.contains(&name)
     } else if name == FRONT_DOOR && in_tests {
         true
     } else if ALL.contains(&name) {

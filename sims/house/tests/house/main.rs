@@ -2,6 +2,8 @@
 
 mod circles;
 mod enums;
+#[cfg(target_os = "linux")]
+mod features;
 mod fields;
 mod imports;
 mod modules;

@@ -47,7 +47,7 @@ fn every_page_is_in_the_contents_and_its_code_is_compiled() {
 fn the_readme_and_the_guide_of_the_chat_show_the_code_that_is_tested() {
     let read = |file: &str| std::fs::read_to_string(root().join(file)).expect("the file is there");
     for (page, source) in
-        [(CHAT, "examples/chat/src/lib.rs"), ("README.md", "examples/tests/readme.rs")]
+        [(CHAT, "examples/chat/src/lib.rs"), ("README.md", "sims/apps/tests/apps/readme.rs")]
     {
         let (text, program) = (read(page).replace("```rust,no_run", "```rust"), read(source));
         let blocks = text.split("```rust\n").skip(1).filter_map(|it| it.split("```").next());

@@ -11,6 +11,7 @@ const LONGER: &[(&str, &str)] = &[
     ("cluster/src/lane/data/tests.rs", "one promise of the lane after the other"),
     ("cluster/protocol/src/replica/tests.rs", "one rule of the replica after the other"),
     ("cluster/protocol/src/peers/tests.rs", "one rule of the peers after the other"),
+    ("sims/house/tests/house/imports/members.rs", "one table, with a row for each crate"),
 ];
 
 /// Words that open a clause without a subject.

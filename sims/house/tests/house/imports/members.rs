@@ -47,6 +47,9 @@ pub(super) const ALL: &[&str] = &[
     TESTKIT,
 ];
 
+/// The crate that gives all tests the same features of libraries.
+pub(super) const FEATURES: &str = "umbel-features";
+
 /// The crate that all tests may import, and no other code.
 pub(super) const TESTKIT: &str = "umbel-testkit";
 
@@ -454,6 +457,20 @@ pub(super) const TABLE: &[Member] = &[
         others: None,
     },
     Member { name: "umbel-sims", folder: "sims", ours: ALL, ours_in_tests: ALL, others: None },
+    Member {
+        name: "umbel-simulated-apps",
+        folder: "sims/apps",
+        ours: &["umbel", "umbel-sims", FEATURES],
+        ours_in_tests: &[],
+        others: None,
+    },
+    Member {
+        name: FEATURES,
+        folder: "sims/features",
+        ours: &["umbel-actors"],
+        ours_in_tests: &[],
+        others: None,
+    },
     Member {
         name: "umbel-hosts",
         folder: "sims/hosts",
