@@ -204,12 +204,14 @@ impl RuntimeBuilder {
 
     /// Transforms the routes of each module before they are mounted, for example to add tower
     /// layers.
+    ///
+    /// Each call wraps the earlier ones, as with axum's `Router::layer`. So the last layer sees a request first.
     #[cfg(feature = "http")]
     pub fn routes_through(
         mut self,
         layer: impl Fn(axum::Router) -> axum::Router + Send + Sync + 'static,
     ) -> Self {
-        self.http.layer = Some(Arc::new(layer));
+        self.http.layers.push(Arc::new(layer));
         self
     }
 

@@ -283,7 +283,8 @@ fn runtime_of(app: &App) -> RuntimeBuilder {
         }
         #[cfg(feature = "telemetry")]
         if log::has_collector(settings) || matches!(settings.place, Place::Isolated(_)) {
-            runtime = runtime.routes_through(|it| it.layer(umbel_telemetry::HttpTraces::new()));
+            runtime =
+                runtime.routes_through(|it| it.layer(umbel_telemetry::HttpTraces::unless_traced()));
         }
     }
     runtime

@@ -39,7 +39,7 @@ const POD_SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Http {
     routes: Routes,
-    layer: Option<RouterLayer>,
+    layers: Vec<RouterLayer>,
     shutdown_delay: Duration,
     /// The end of the shutdown delay, once it has begun.
     delay_end: OnceLock<Instant>,
@@ -70,7 +70,7 @@ impl Http {
             None => Duration::ZERO,
         };
         let shutdown_delay = parts.shutdown_delay.unwrap_or(default);
-        Self { layer: parts.layer.clone(), shutdown_delay, ..Self::default() }
+        Self { layers: parts.layers.clone(), shutdown_delay, ..Self::default() }
     }
 
     /// Returns the table in which the modules' routes are mounted.
@@ -148,10 +148,7 @@ impl Http {
             cut_off::unless_cut_off(context.clone(), request, next)
         });
         let router = router.layer(is_cut_off).layer(is_up);
-        match &self.layer {
-            Some(layer) => layer(router),
-            None => router,
-        }
+        self.layers.iter().fold(router, |router, layer| layer(router))
     }
 
     /// Mounts the routes of an instance in place of those that were mounted before. Returns the

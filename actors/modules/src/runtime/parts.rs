@@ -71,7 +71,7 @@ pub(crate) struct HttpParts {
     pub(crate) conditions: Vec<(&'static str, Condition)>,
     /// The addresses to try if a module has routes, and `config` is `None`.
     pub(crate) default_addresses: Vec<String>,
-    pub(crate) layer: Option<RouterLayer>,
+    pub(crate) layers: Vec<RouterLayer>,
     /// The value of
     /// [`RuntimeBuilder::http_shutdown_delay`](crate::RuntimeBuilder::http_shutdown_delay), if it
     /// was set.

@@ -49,8 +49,9 @@ impl Shared {
             .listen(config.listen.as_str())
             .options(options.clone())
             .ready(move || {
-                let add =
-                    |all: Readiness, (name, check): &(&str, Condition)| all.part(*name, check());
+                let add = |all: Readiness, (name, check): &(&str, Condition)| {
+                    with_part(all, name, check())
+                };
                 readiness(
                     for_readiness.clone(),
                     parts.conditions.iter().fold(Readiness::new(), add),
@@ -87,14 +88,19 @@ async fn readiness(runtime: Weak<Shared>, so_far: Readiness) -> Readiness {
     let Some(runtime) = runtime.upgrade() else {
         return Readiness::new().unready("runtime", "it has stopped");
     };
-    let mut readiness = so_far.part("runtime", runtime.is_ready());
+    let mut readiness = with_part(so_far, "runtime", runtime.is_ready());
     for health in runtime.table.health_of(|instance| !instance.context.is_optional()).await {
-        readiness = readiness.part(health.module, health.why.map_or(Ok(()), Err));
+        readiness = with_part(readiness, &health.module, health.why.map_or(Ok(()), Err));
     }
     #[cfg(feature = "database")]
     if let Some(database) = runtime.resources.database.get() {
         let health = database.ping().await;
-        readiness = readiness.part("database", health.map_err(|why| why.to_string()));
+        readiness = with_part(readiness, "database", health.map_err(|why| why.to_string()));
     }
     readiness
+}
+
+/// Adds a part, unless one of that name has failed. A module may have the name of another part, such as `database`.
+fn with_part(all: Readiness, name: &str, is: Result<(), String>) -> Readiness {
+    if all.why().any(|(failed, _)| failed == name) { all } else { all.part(name, is) }
 }

@@ -362,6 +362,32 @@ async fn each_request_passes_through_the_layers_of_the_program() {
     assert_eq!(seen.load(Ordering::Relaxed), 2);
 }
 
+#[tokio::test]
+async fn a_second_layer_wraps_the_first_and_keeps_its_check() {
+    let token = umbel::http::Bearer::new("a-token-for-this-test".into()).unwrap();
+    let cors = axum::middleware::map_response(async |response: axum::response::Response| {
+        ([("access-control-allow-origin", "*")], response)
+    });
+    let builder = Runtime::builder("shop")
+        .module(|| Web::new("catalog"))
+        .routes_through(move |routes| routes.layer(token.clone()))
+        .routes_through(move |routes| routes.layer(cors.clone()));
+    let site = Site::start(builder).await;
+    let url = format!("http://{}/catalog/generation", site.runtime.http_addresses()[0]);
+    for (token, status) in [("wrong", 401), ("a-token-for-this-test", 200)] {
+        let answer = reqwest::Client::new().get(&url).bearer_auth(token).send().await.unwrap();
+        assert_eq!(answer.status(), status);
+        assert_eq!(answer.headers()["access-control-allow-origin"], "*");
+    }
+}
+
+#[tokio::test]
+async fn a_healthy_module_does_not_hide_a_failed_check_of_the_same_name() {
+    let builder = Runtime::builder("shop").module(|| Web::new("node"));
+    let site = Site::start(builder.ready_when("node", || Err("no lease".into()))).await;
+    assert_eq!(site.get("/readyz").await.0, StatusCode::SERVICE_UNAVAILABLE);
+}
+
 /// A module that requests a URL during its start, and expects to be told to try again.
 struct Early(String);
 

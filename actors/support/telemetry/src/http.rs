@@ -42,7 +42,12 @@ pub struct HttpTraces {
     route: Option<Arc<Route>>,
     except: Arc<[String]>,
     is_untrusted: bool,
+    skips_traced: bool,
 }
+
+/// The mark of a request that has passed an [`HttpTraces`].
+#[derive(Clone)]
+struct Traced;
 
 type Route = dyn Fn(&Extensions) -> Option<String> + Send + Sync;
 
@@ -58,6 +63,14 @@ impl HttpTraces {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates the layer of an `App`, which leaves a request to an outer layer of the program. That one may exclude
+    /// paths, or distrust the headers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unless_traced() -> Self {
+        Self { skips_traced: true, ..Self::default() }
     }
 
     /// Sets how to find the route of a request, such as `/orders/{id}`, which then becomes part of
@@ -84,10 +97,11 @@ impl HttpTraces {
         self
     }
 
-    /// Excludes requests to these exact paths, for example health checks. They have no span.
+    /// Excludes requests to these exact paths, for example health checks. They have no span. Each call adds paths.
     #[must_use]
     pub fn except<P: Into<String>>(mut self, paths: impl IntoIterator<Item = P>) -> Self {
-        self.except = paths.into_iter().map(Into::into).collect();
+        let added = paths.into_iter().map(Into::into);
+        self.except = self.except.iter().cloned().chain(added).collect();
         self
     }
 
@@ -104,7 +118,8 @@ impl HttpTraces {
 
     fn span<B>(&self, request: &Request<B>) -> Span {
         let path = request.uri().path();
-        if self.except.iter().any(|except| except == path) {
+        let is_skipped = self.skips_traced && request.extensions().get::<Traced>().is_some();
+        if is_skipped || self.except.iter().any(|except| except == path) {
             return Span::none();
         }
         let known = known(request.method());
@@ -203,8 +218,9 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<B>) -> Self::Future {
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let span = self.traces.span(&request);
+        request.extensions_mut().insert(Traced);
         let answer = span.in_scope(|| self.inner.call(request));
         HttpTracedFuture { answer, span }
     }

@@ -12,6 +12,7 @@ mod http_calls;
 mod http_ends;
 mod http_paths;
 mod kinds;
+mod layers;
 mod owned;
 mod presence;
 mod processes;

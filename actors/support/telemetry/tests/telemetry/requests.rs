@@ -83,7 +83,9 @@ impl TracedServer {
         let broken = || async { StatusCode::BAD_GATEWAY };
         let layer = HttpTraces::new()
             .route(|found| found.get::<MatchedPath>().map(|path| path.as_str().to_owned()))
-            .except(["/healthz"]);
+            .except(["/healthz"])
+            // A second call must keep the first.
+            .except(["/readyz"]);
         let stranger = get(|| async { "hello" }).layer(HttpTraces::new().of_strangers());
         let router = Router::new()
             .route("/ask/{who}", any(ask))
