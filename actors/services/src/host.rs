@@ -77,6 +77,8 @@ pub struct ServiceHost<S> {
     instance: String,
     make: Arc<dyn Fn() -> S + Send + Sync>,
     options: HostOptions,
+    /// The added middleware. It is not part of `options`, which a manager and a configuration can replace.
+    middleware: Chain,
 }
 
 impl<S> Clone for ServiceHost<S> {
@@ -86,6 +88,7 @@ impl<S> Clone for ServiceHost<S> {
             instance: self.instance.clone(),
             make: self.make.clone(),
             options: self.options.clone(),
+            middleware: self.middleware.clone(),
         }
     }
 }
@@ -117,7 +120,13 @@ impl<S: Service> ServiceHost<S> {
     /// start and restart.
     pub fn new(name: impl Into<Arc<str>>, make: impl Fn() -> S + Send + Sync + 'static) -> Self {
         let (instance, options) = ("1".to_owned(), HostOptions::default());
-        Self { name: name.into(), instance, make: Arc::new(make), options }
+        Self {
+            name: name.into(),
+            instance,
+            make: Arc::new(make),
+            options,
+            middleware: Chain::new(),
+        }
     }
 
     /// Sets the options.
@@ -129,9 +138,11 @@ impl<S: Service> ServiceHost<S> {
 
     /// Adds middleware that each request passes through before it is executed, inside the existing
     /// middleware.
+    ///
+    /// It runs inside [`HostOptions::middleware`], and stays when other options or a configuration replace that.
     #[must_use]
     pub fn middleware(mut self, chain: &Chain) -> Self {
-        self.options.middleware = self.options.middleware.then(chain);
+        self.middleware = self.middleware.then(chain);
         self
     }
 
@@ -157,7 +168,8 @@ impl<S: Service> ServiceHost<S> {
     /// Creates a child specification named `service/{name}/{instance}`, for a supervisor of your
     /// own. That supervisor's restart intensity then limits the restarts.
     pub fn child(self, system: &System) -> ServiceChild {
-        let options = self.options.sane();
+        let mut options = self.options.sane();
+        options.middleware = options.middleware.then(&self.middleware);
         let shutdown = Shutdown::Timeout(options.drain);
         let shared = Arc::new(Shared::new(self.name.clone(), options, &**system.clock()));
         let (make, methods) = (self.make, Arc::new(Methods::<S>::of_service()));
@@ -294,6 +306,7 @@ impl<S> fmt::Debug for ServiceHost<S> {
             .field("name", &self.name)
             .field("instance", &self.instance)
             .field("options", &self.options)
+            .field("middleware", &self.middleware)
             .finish_non_exhaustive()
     }
 }

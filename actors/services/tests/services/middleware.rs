@@ -16,9 +16,9 @@ use tower::limit::{ConcurrencyLimitLayer, RateLimitLayer};
 use tower::timeout::TimeoutLayer;
 use umbel_services::{
     BreakerOptions, BreakerState, Bulkhead, Cache, CacheOptions, Call, CallError, CallOptions,
-    Chain, CircuitBreaker, Context, Failure, Fallback, Flow, Handle, HostOptions, Logging,
-    Metering, Method, Methods, Middleware, Payload, RateLimit, Service, ServiceHandle, ServiceHost,
-    ServiceManager, ServiceOptions,
+    Chain, CircuitBreaker, ConfigFormat, Context, Failure, Fallback, Flow, Handle, HostOptions,
+    Logging, Metering, Method, Methods, Middleware, Payload, RateLimit, Service, ServiceHandle,
+    ServiceHost, ServiceManager, ServiceOptions, ServicesConfig,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -454,4 +454,18 @@ async fn a_request_that_json_cannot_represent_gets_no_cached_answer() {
         let answer = services.call("prices", Below(limit)).await;
         assert_eq!(answer, Ok(format!("{limit:?}")));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn added_middleware_outlasts_options_and_configuration() {
+    let text = "[default.host]\nmiddleware = [{ logging = {} }]";
+    let config = ServicesConfig::parse(text, ConfigFormat::Toml, []).unwrap();
+    let builder = ServiceManager::builder(&system()).host("desk", HostOptions::default());
+    let services = builder.config(config).build();
+    let (guard, _) = recorders([Some("before"), None, None]);
+    let (host, book) = desk(HostOptions::default());
+    services.start(host.middleware(&guard).options(HostOptions::default())).await.unwrap();
+    let why = services.service("desk").call(Echo("x".into())).await.unwrap_err();
+    assert!(matches!(why, CallError::Rejected { .. }), "{why}");
+    assert_eq!(book.executed(), 0);
 }
