@@ -112,7 +112,7 @@ impl AgentsBuilder {
         Self { memory: Some(Arc::new(memory)), ..self }
     }
 
-    /// Sets the policy. Without one, every action is denied.
+    /// Sets the policy, in place of an earlier one. Without one, every action is denied.
     pub fn policy(self, policy: impl Policy) -> Self {
         Self { policy: Arc::new(policy), ..self }
     }

@@ -105,9 +105,10 @@ impl Prompt {
         self
     }
 
-    /// Lowers the budget for this turn.
+    /// Lowers the budget for this turn. A second call can only lower it further.
     #[must_use]
     pub fn budget(self, budget: Budget) -> Self {
+        let budget = self.budget.map_or(budget, |earlier| earlier.within(budget));
         Self { budget: Some(budget), ..self }
     }
 
@@ -134,9 +135,16 @@ impl Prompt {
     }
 
     /// Restricts this turn to those of the kind's tools that match a pattern, such as `files.read_*`.
+    ///
+    /// A second call can only restrict it further: a pattern stays if one of the other call covers it. Patterns that
+    /// overlap only in part, such as `files.*` and `*.read`, leave no tool.
     #[must_use]
     pub fn tools(self, patterns: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { tools: Some(patterns.into_iter().map(Into::into).collect()), ..self }
+        let mut patterns: Vec<String> = patterns.into_iter().map(Into::into).collect();
+        if let Some(earlier) = &self.tools {
+            patterns = covered_by_both(earlier, &patterns);
+        }
+        Self { tools: Some(patterns), ..self }
     }
 
     /// Forbids all tools in this turn, or demands a call in the model's first answer.
@@ -194,4 +202,11 @@ impl<T: Into<String>> From<T> for Prompt {
     fn from(text: T) -> Self {
         Self::new(text)
     }
+}
+
+/// Returns the patterns of either list whose tools both lists allow.
+fn covered_by_both(first: &[String], second: &[String]) -> Vec<String> {
+    let covers = |list: &[String], pattern: &str| list.iter().any(|wider| matches(wider, pattern));
+    let all: BTreeSet<_> = first.iter().chain(second).collect();
+    all.into_iter().filter(|it| covers(first, it) && covers(second, it)).cloned().collect()
 }

@@ -68,6 +68,29 @@ async fn the_settings_of_a_prompt_hold_for_its_turn_alone() {
 }
 
 #[tokio::test]
+async fn a_second_restriction_of_tools_keeps_the_first() {
+    let names = |it: &ModelRequest| {
+        Ok(Answer::text(format!("{:?}", Vec::from_iter(it.tools.iter().map(|it| &it.name)))))
+    };
+    let place = Place::new().await;
+    let (_, ada) = start(place.builder(Script::new().then(names)), desk()).await;
+    for (first, second, offered) in
+        [("ec*", "*", r#"["echo"]"#), ("*", "pay", r#"["pay"]"#), ("echo", "pay", "[]")]
+    {
+        assert_eq!(say(&ada, Prompt::new("go").tools([first]).tools([second])).await, offered);
+    }
+}
+
+#[tokio::test]
+async fn a_second_budget_keeps_the_limits_of_the_first() {
+    let place = Place::new().await;
+    let (_, ada) = start(place.builder(Script::new().then(lists)), desk()).await;
+    let prompt = Prompt::new("go").budget(Budget { tokens: 0, ..Budget::UNLIMITED });
+    let end = ada.ask(prompt.budget(Budget::UNLIMITED)).await.unwrap().end;
+    assert!(matches!(end, End::OutOfBudget(_)), "{end:?}");
+}
+
+#[tokio::test]
 async fn attachments_reach_the_model_whole_also_after_a_restart() {
     let (mut place, model) = (Place::new().await, Script::new().then(lists));
     let (_, ada) = start(place.builder(model.clone()), desk()).await;
