@@ -2,7 +2,11 @@
 .PHONY: verify fix test demo book picture sim chaos hosts moves upgrade bench deny
 
 CARGO ?= cargo
+export CARGO_INCREMENTAL ?= 1
 TARGET = $(or $(CARGO_TARGET_DIR),target)
+
+# An incremental build is optimized less.
+bench moves: CARGO_INCREMENTAL = 0
 
 verify:
 	$(CARGO) fmt --all --check
@@ -21,13 +25,13 @@ test:
 demo:
 	$(CARGO) run -- demo
 
-# Needs mdBook 0.5 and Python 3.9. `.ci/long book` installs mdBook, and also checks the links.
+# Needs mdBook 0.5 and Python 3.9. `.ci/release book` installs mdBook, and also checks the links.
 book:
-	PATH="$$PATH:$(abspath $(TARGET))/mdbook/bin" mdbook build docs --dest-dir "$(abspath $(TARGET))/book"
+	PATH="$$PATH:$(abspath $(TARGET))/cold/mdbook/bin" mdbook build docs --dest-dir "$(abspath $(TARGET))/book"
 
 # Renews the picture of the README. Needs Linux, chromium, npm, and the font Inter.
 picture:
-	$(CARGO) build
+	$(CARGO) build --bin umbel
 	npm install --silent --no-package-lock --prefix $(TARGET)/picture-tools playwright-core@1.66.1
 	NODE_PATH=$(TARGET)/picture-tools/node_modules node cluster/console/tests/picture.cjs $(TARGET)/debug/umbel docs/demo.png
 
