@@ -249,7 +249,7 @@ fn malicious_inputs_are_refused_within_the_time_and_memory_limits() {
 #[test]
 fn truncated_malicious_inputs_are_refused_within_the_limits() {
     for (name, bytes) in inputs() {
-        for end in 0..bytes.len().min(64) {
+        for end in 0..bytes.len().min(umbel_testkit::size(16, 64)) {
             check_all(name, &bytes[..end]);
         }
         if bytes.len() > 1 {

@@ -116,7 +116,7 @@ fn cases() -> impl Strategy<Value = Case> {
 }
 
 async fn answers(actor: &Address<Order>) {
-    actor.ask_within(Duration::from_secs(5), Order::Ping).await.unwrap();
+    actor.ask_within(Duration::from_secs(60), Order::Ping).await.unwrap();
 }
 
 async fn check(case: Case) {

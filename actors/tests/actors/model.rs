@@ -15,7 +15,7 @@ use proptest::prelude::*;
 proptest! {
     // A program that has found a bug becomes a plain test, so no seeds are kept.
     #![proptest_config(ProptestConfig {
-        cases: 750,
+        cases: umbel_testkit::size(100, 750),
         failure_persistence: None,
         max_shrink_iters: 20_000,
         ..ProptestConfig::default()

@@ -21,7 +21,7 @@ async fn start(network: &MemoryNetwork, name: &str, seed: u64) -> Node {
 
 #[tokio::test(start_paused = true)]
 async fn nodes_that_dial_each_other_at_the_same_time_keep_every_link_and_do_not_warn() {
-    for round in 0..20 {
+    for round in 0..umbel_testkit::size(5, 20) {
         let warnings = Warnings::record();
         let network = MemoryNetwork::new();
         let starting = NAMES.map(|name| start(&network, name, round));

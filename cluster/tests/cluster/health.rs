@@ -170,7 +170,7 @@ async fn with_a_custom_check_an_actor_is_starting_until_the_check_passes() {
     // An actor that was unregistered is no longer checked.
     pair.a.unregister("worker", &pair.worker).await;
     let before = asked.load(Ordering::Relaxed);
-    tokio::time::sleep(LONG).await;
+    tokio::time::sleep(umbel_testkit::size(LONG / 10, LONG)).await;
     assert_eq!(asked.load(Ordering::Relaxed), before);
 }
 
@@ -201,7 +201,7 @@ async fn a_hanging_check_fails_and_is_dropped() {
     });
     pair.register(Offer { check, ..Offer::default() }).await;
     pair.is_seen(Health::Unhealthy).await;
-    tokio::time::sleep(LONG).await;
+    tokio::time::sleep(umbel_testkit::size(LONG / 10, LONG)).await;
     // The test's reference, the closure's, and at most that of one running check.
     assert!(Arc::strong_count(&running) <= 3, "{}", Arc::strong_count(&running));
 }
@@ -298,7 +298,7 @@ async fn a_draining_actor_gets_no_new_work_and_stays_visible_in_the_registry() {
     let view = pair.b.registry_view();
     assert_eq!(view.entries[0].entry.health(), Health::Draining);
     assert_eq!(remote.ask(Job::Life).await, Ok(1), "its address still works");
-    tokio::time::sleep(LONG).await;
+    tokio::time::sleep(umbel_testkit::size(LONG / 10, LONG)).await;
     assert_eq!(pair.found(), 0, "it keeps draining");
     pair.register(Offer::default()).await;
     pair.is_seen(Health::Healthy).await;

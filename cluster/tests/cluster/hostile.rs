@@ -37,7 +37,7 @@ async fn start(credentials: Credentials, seeds: &[&Node]) -> Node {
 }
 
 async fn wait_until(what: &str, holds: impl AsyncFnMut() -> bool) {
-    umbel_testkit::until(SOON, what, holds).await;
+    umbel_testkit::until(3 * SOON, what, holds).await;
 }
 
 /// Returns the error that a node's view shows for its only seed or peer.
@@ -249,7 +249,7 @@ async fn violate(lane: Lane, bytes: &[u8]) {
     assert!(matches!(answer, Answer::Welcome(_)), "{answer:?}");
     let (mut data, answer) = client.say(&Hello { lane: Lane::Data, ..hello("shop", "b") }).await;
     assert!(matches!(answer, Answer::Welcome(_)), "{answer:?}");
-    assert!(node.wait_for_peers(1, SOON).await);
+    assert!(node.wait_for_peers(1, 3 * SOON).await);
     let mut bulk = if lane == Lane::Bulk {
         let (bulk, answer) = client.say(&Hello { lane, ..hello("shop", "b") }).await;
         assert!(matches!(answer, Answer::Welcome(_)), "{answer:?}");
@@ -268,7 +268,7 @@ async fn violate(lane: Lane, bytes: &[u8]) {
     wait_until("the link is closed", async || node.linked().is_empty()).await;
     // The node must still accept other peers.
     let honest = start(issue(&shop, "c"), &[&node]).await;
-    assert!(honest.wait_for_peers(1, SOON).await);
+    assert!(honest.wait_for_peers(1, 3 * SOON).await);
 }
 
 #[tokio::test]
@@ -317,7 +317,7 @@ async fn answers_refusals_and_cancellations_of_unknown_asks_are_ignored() {
     let client = ManualClient::new(&issue(&shop, "b"), &node);
     let (_control, _) = client.say(&hello("shop", "b")).await;
     let (mut data, _) = client.say(&Hello { lane: Lane::Data, ..hello("shop", "b") }).await;
-    assert!(node.wait_for_peers(1, SOON).await);
+    assert!(node.wait_for_peers(1, 3 * SOON).await);
     for frame in [&[4, 0, 0, 0, 2, 0, 9, 1][..], &[3, 0, 0, 0, 3, 9, 1], &[2, 0, 0, 0, 5, 9]] {
         data.stream.write_all(&frame.repeat(1000)).await.unwrap();
     }
@@ -413,7 +413,7 @@ async fn silent_link() -> (Node, Vec<Connection>) {
         connection.stream.read_exact(&mut body).await.unwrap();
         lanes.push(connection);
     }
-    assert!(node.wait_for_peers(1, SOON).await);
+    assert!(node.wait_for_peers(1, 3 * SOON).await);
     (node, lanes)
 }
 

@@ -262,7 +262,7 @@ async fn large_publications_keep_their_order() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_large_ask_stops_its_transfer_and_returns_its_credit() {
     let Pair { keeper, .. } = Pair::new().await;
-    for turn in 0..60 {
+    for turn in (0..60).step_by(umbel_testkit::size(5, 1)) {
         let large = bytes(if turn % 2 == 0 { 20 * MIB } else { MIB });
         let mut asking = Box::pin(keeper.ask_within(SOON, |reply| Store::Measure(large, reply)));
         // Cancel at a different point each time.

@@ -308,7 +308,7 @@ async fn no_node_is_suspected_while_the_data_lane_is_saturated() {
     let mut cluster = Cluster::new(2).await;
     cluster.start(1);
     cluster.until("two meet", &[0, 1], |members| alive(members) == 1).await;
-    let there = WitnessRef::resolve(&cluster.node, "n1").await.unwrap();
+    let there = WitnessRef::of(cluster.node.resolve_within(SOON, "n1").await.unwrap());
     let time = Duration::from_secs(if measures() { 60 } else { 3 });
     let until = Instant::now() + time;
     let callers = (0..64).map(|_| {
@@ -327,7 +327,11 @@ async fn no_node_is_suspected_while_the_data_lane_is_saturated() {
     println!("{answered} times 1 KiB there and back in {time:?}");
     for number in [0, 1] {
         let witness = WitnessRef::resolve(&cluster.node, &name(number)).await.unwrap();
-        assert_eq!(witness.suspicions().await, Ok(0), "n{number} has suspected a member");
+        assert_eq!(
+            witness.suspicions().within(SOON).await,
+            Ok(0),
+            "n{number} has suspected a member"
+        );
     }
 }
 

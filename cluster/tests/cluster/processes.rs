@@ -148,7 +148,7 @@ async fn when_a_node_is_killed_its_link_and_pending_asks_fail_at_once() {
     let cluster = Cluster::new(&["b"], patient()).await;
     let process = cluster.start("b");
     let prober = cluster.node.resolve_within::<Probe>(SOON, "b").await.unwrap();
-    assert_eq!(prober.ask(Probe::Pid).await, Ok(process.0.id()));
+    assert_eq!(prober.ask_within(SOON, Probe::Pid).await, Ok(process.0.id()));
     let (asking, end) = (prober.clone(), prober.watch());
     let asking = tokio::spawn(async move { asking.ask_within(SOON, Probe::Hang).await });
     assert!(prober.tell(Probe::Idle).await.is_ok());
@@ -167,7 +167,7 @@ async fn a_restarted_node_is_a_new_incarnation_and_old_addresses_stay_invalid() 
     let cluster = Cluster::new(&["b"], patient()).await;
     let first = cluster.start("b");
     let old = cluster.node.resolve_within::<Probe>(SOON, "b").await.unwrap();
-    assert_eq!(old.ask(Probe::Pid).await, Ok(first.0.id()));
+    assert_eq!(old.ask_within(SOON, Probe::Pid).await, Ok(first.0.id()));
     let old_id = cluster.node.linked()[0].clone();
     drop(first);
     cluster.until_linked(0).await;
@@ -176,7 +176,7 @@ async fn a_restarted_node_is_a_new_incarnation_and_old_addresses_stay_invalid() 
     let new_id = cluster.node.linked()[0].clone();
     assert!(new_id.incarnation > old_id.incarnation);
     let new = cluster.node.resolve_within::<Probe>(SOON, "b").await.unwrap();
-    assert_eq!(new.ask(Probe::Pid).await, Ok(second.0.id()));
+    assert_eq!(new.ask_within(SOON, Probe::Pid).await, Ok(second.0.id()));
     assert_ne!(new, old);
     assert_eq!(old.ask(Probe::Pid).await, Err(AskError::Unreachable("b".into())));
 }
@@ -186,13 +186,13 @@ async fn a_stopped_process_is_unlinked_and_linked_again_when_it_continues() {
     let cluster = Cluster::new(&["b"], NodeConfig::default()).await;
     let process = cluster.start("b");
     let prober = cluster.node.resolve_within::<Probe>(SOON, "b").await.unwrap();
-    assert_eq!(prober.ask(Probe::Pid).await, Ok(process.0.id()));
+    assert_eq!(prober.ask_within(SOON, Probe::Pid).await, Ok(process.0.id()));
     process.signal(rustix::process::Signal::STOP);
     cluster.until_linked(0).await;
     process.signal(rustix::process::Signal::CONT);
     cluster.until_linked(1).await;
     let again = cluster.node.resolve_within::<Probe>(SOON, "b").await.unwrap();
-    assert_eq!(again.ask(Probe::Pid).await, Ok(process.0.id()));
+    assert_eq!(again.ask_within(SOON, Probe::Pid).await, Ok(process.0.id()));
 }
 
 #[tokio::test]
@@ -200,7 +200,7 @@ async fn a_sender_to_a_blocked_actor_waits_and_uses_bounded_memory() {
     let cluster = Cluster::new(&["b"], patient()).await;
     let process = cluster.start("b");
     let prober = cluster.node.resolve_within::<Probe>(SOON, "b").await.unwrap();
-    assert_eq!(prober.ask(Probe::Pid).await, Ok(process.0.id()));
+    assert_eq!(prober.ask_within(SOON, Probe::Pid).await, Ok(process.0.id()));
     // The actor blocks in a handler. Further messages wait in its mailbox and use up the credit.
     let asking = prober.clone();
     let _asking = tokio::spawn(async move { asking.ask_within(SOON, Probe::Hang).await });

@@ -244,7 +244,7 @@ async fn a_stalled_subscriber_is_disconnected_and_blocks_nothing_else() {
             topic.publish(News(number, vec![7; 4096])).await.unwrap();
             // Publishing no longer waits after the subscriber was disconnected.
             tokio::task::yield_now().await;
-            if number == 10_000 {
+            if number == umbel_testkit::size(3000, 10_000) {
                 break;
             }
         }

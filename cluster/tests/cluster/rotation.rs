@@ -156,7 +156,7 @@ async fn pair(authority: &Authority, config: &NodeConfig) -> (Node, Node, Counte
     let counter = a.system().start(Counter(0)).await.unwrap();
     a.register("counter", &counter).await.unwrap();
     let b = start(issue(authority, "b"), &[&a], config.clone()).await;
-    let counter = CounterRef::resolve(&b, "counter").await.unwrap();
+    let counter = CounterRef::of(b.resolve_within(SOON, "counter").await.unwrap());
     (a, b, counter)
 }
 
@@ -379,7 +379,7 @@ async fn revoking_a_node_aborts_its_large_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_survives_hundreds_of_replaced_connections() {
+async fn a_link_survives_many_replaced_connections() {
     let network = MemoryNetwork::new();
     let config = NodeConfig { link_age_max: SOON, ..NodeConfig::default() };
     let start = |name: &str, seeds: &[&str]| {
@@ -393,18 +393,19 @@ async fn a_link_survives_hundreds_of_replaced_connections() {
     let b = start("b", &["a"]).await.unwrap();
     let counter = CounterRef::resolve(&b, "counter").await.unwrap();
     let (first, mut watch) = (link(&b, &a).await, counter.watch());
-    for number in 0..240 {
+    let rounds: u64 = size(72, 240);
+    for number in 0..rounds {
         counter.next(number).tell().await.unwrap();
         assert!(tokio::time::timeout(Duration::from_secs(10), &mut watch).await.is_err());
     }
-    assert_eq!(counter.total().await.unwrap(), 240);
+    assert_eq!(counter.total().await.unwrap(), rounds);
     assert_eq!(link(&b, &a).await, first);
     // Two lanes, whose connections are replaced after about 40 to 51 s.
     let of_two = b.renewals();
-    assert!((80..140).contains(&of_two), "{of_two}");
+    assert!(size(24..42, 80..140).contains(&of_two), "{of_two}");
     // Large messages open a third lane, in both directions. Its connections are replaced as well.
     let bytes = vec![7; 200 << 10];
-    for number in 240..480 {
+    for number in rounds..2 * rounds {
         counter.next(number).tell().await.unwrap();
         if number % 8 == 0 {
             let echo = counter.echo(bytes.clone()).await.unwrap();
@@ -412,10 +413,10 @@ async fn a_link_survives_hundreds_of_replaced_connections() {
         }
         assert!(tokio::time::timeout(Duration::from_secs(10), &mut watch).await.is_err());
     }
-    assert_eq!(counter.total().await.unwrap(), 480);
+    assert_eq!(counter.total().await.unwrap(), 2 * rounds);
     assert_eq!(link(&b, &a).await, first);
-    // Two lanes alone would cause at most 120 replacements.
+    // Two lanes alone would cause at most one replacement in two rounds.
     let of_three = b.renewals() - of_two;
-    assert!((130..200).contains(&of_three), "{of_three}");
+    assert!(size(39..60, 130..200).contains(&of_three), "{of_three}");
     assert_eq!((a.refusals().len(), b.refusals().len()), (0, 0));
 }

@@ -130,7 +130,8 @@ impl Pair {
 #[tokio::test(start_paused = true)]
 async fn an_idle_lane_that_passes_nothing_ends_its_link_within_silence_max() {
     for lane in [Lane::Data, Lane::Bulk] {
-        for millis in [1, 10, 500, 999, 1_001, 7_250] {
+        for millis in umbel_testkit::size(vec![1, 999, 1_001], vec![1, 10, 500, 999, 1_001, 7_250])
+        {
             let mut pair = Pair::new().await;
             assert!(pair.stays_linked_for(Duration::from_millis(millis)).await);
             pair.valve.hold(lane);

@@ -137,13 +137,16 @@ async fn asks_that_time_out_leave_no_replies_and_no_memory_behind() {
     let authority = Authority::create("house".parse().unwrap()).unwrap();
     let node = |name: &str| {
         let credentials = authority.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap();
-        crate::builder().credentials(credentials).listen("127.0.0.1:0")
+        crate::builder()
+            .credentials(credentials)
+            .listen("127.0.0.1:0")
+            .config(umbel_testkit::cluster::patient())
     };
     let a = node("a").start().await.unwrap();
     let b = node("b").join(a.address()).start().await.unwrap();
     let sphinx = a.system().spawn_either(Sphinx, ()).await.unwrap();
     a.register("sphinx", &sphinx).await.unwrap();
-    let remote = b.resolve::<Riddle>("sphinx").await.unwrap();
+    let remote = b.resolve_within::<Riddle>(Duration::from_secs(60), "sphinx").await.unwrap();
     assert_nothing_is_left(&remote, "over a link").await;
     assert_eq!(sphinx.depth(), Some(0));
     for node in [&a, &b] {

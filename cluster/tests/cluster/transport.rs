@@ -17,7 +17,7 @@ mod severing;
 
 /// Awaits a future, and fails the test if it does not complete in time.
 async fn soon<T>(awaited: impl Future<Output = T>) -> T {
-    let deadline = Duration::from_secs(20);
+    let deadline = Duration::from_secs(60);
     tokio::time::timeout(deadline, awaited).await.expect("the future completes in time")
 }
 

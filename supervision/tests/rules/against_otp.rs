@@ -287,7 +287,7 @@ fn new_child(name: &str, restart: &Restart, significant: &bool) -> DeclaredChild
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(umbel_testkit::size(500, 4000)))]
 
     #[test]
     fn with_sequential_events_the_engine_does_what_otp_documents(

@@ -289,7 +289,7 @@ fn op() -> impl proptest::strategy::Strategy<Value = Op> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(umbel_testkit::size(500, 4000)))]
 
     #[test]
     fn with_events_in_any_order_each_child_has_one_incarnation_and_the_supervisor_settles(

@@ -54,21 +54,21 @@ async fn the_children_of_a_dynamic_supervisor_stop_concurrently() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_thousand_children_killed_at_once_are_all_restarted() {
-    const MANY: usize = 10_000;
+async fn many_children_killed_at_once_are_all_restarted() {
+    let count: usize = umbel_testkit::size(1000, 10_000);
     let fixture = Fixture::default();
-    let pool = Supervisor::dynamic("pool").intensity(MANY as u32, SECOND).start().await.unwrap();
-    for n in 0..MANY {
+    let pool = Supervisor::dynamic("pool").intensity(count as u32, SECOND).start().await.unwrap();
+    for n in 0..count {
         pool.start_child(fixture.child(name(n))).await.unwrap();
     }
     pool.cell().get_children().iter().for_each(|child| child.kill());
     until("all were restarted", async || {
         let children = pool.which_children().await.unwrap();
-        children.len() == MANY
+        children.len() == count
             && children.iter().all(|c| c.restarts == 1 && c.state == ChildState::Running)
     })
     .await;
-    until("no old incarnation is left", async || fixture.alive() == MANY).await;
+    until("no old incarnation is left", async || fixture.alive() == count).await;
     pool.stop().await;
     fixture.assert_empty().await;
 }

@@ -196,10 +196,10 @@ async fn when_the_whole_process_was_suspended_no_child_is_killed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_thousand_probed_children_do_not_delay_their_supervisor() {
+async fn many_probed_children_do_not_delay_their_supervisor() {
     let fixture = Fixture::default();
     let pool = Supervisor::dynamic("pool").intensity(1000, SECOND).start().await.unwrap();
-    for n in 0..10_000 {
+    for n in 0..umbel_testkit::size(1000, 10_000) {
         let name = Box::leak(format!("c{n}").into_boxed_str());
         pool.start_child(fixture.child(name).probe(PROBE)).await.unwrap();
     }
@@ -252,7 +252,7 @@ async fn a_nested_supervisor_that_hangs_is_restarted() {
     let (opener, gate) = gate();
     let root = root(
         ChildSpec::supervisor("sub", || Supervisor::dynamic("sub"))
-            .probe(Probe::within(Duration::from_millis(500)).every(Duration::from_millis(10))),
+            .probe(Probe::within(2 * SECOND).every(Duration::from_millis(10))),
     )
     .await;
     let sub = root.supervisor("sub").await.unwrap().unwrap();
@@ -266,7 +266,7 @@ async fn a_nested_supervisor_that_hangs_is_restarted() {
     until("it is restarted", async || restarts(&root).await == 1).await;
     starting.await.unwrap().unwrap_err();
     let sub = root.which_children().await.unwrap().remove(0);
-    assert!(sub.last_failure.unwrap().contains("had not answered for 500ms"));
+    assert!(sub.last_failure.unwrap().contains("had not answered for 2s"));
     root.stop().await;
 }
 
@@ -312,7 +312,7 @@ async fn a_child_that_never_awaits_is_shown_as_unresponsive_until_it_has_ended()
             .ping(|it| async {
                 let _ = ActorRef::<Order>::from(it).call(Order::Ping, None).await;
             })
-            .probe(Probe::within(Duration::from_millis(500)).every(Duration::from_millis(10))),
+            .probe(Probe::within(2 * SECOND).every(Duration::from_millis(10))),
     )
     .await;
     let first = cell_of(&root, "it").await;

@@ -30,7 +30,7 @@ async fn a_purge_at_any_moment_leaves_nothing_and_spares_a_job_in_the_same_shard
         assert_eq!((page.events.len(), page.missed, stage.runs(&near).len()), (1, 0, 1));
         assert_eq!(stage.actors.ask_once("a", "id", vec![]).await, Ok(vec![]));
     }
-    for moment in 0..12 {
+    for moment in (0..12_u32).step_by(umbel_testkit::size(5, 1)) {
         check::<true>(moment).await;
         check::<false>(moment).await;
     }

@@ -74,11 +74,12 @@ async fn tell<const PURE: bool>(
 
 #[tokio::test(start_paused = true)]
 async fn only_the_messages_that_kill_become_dead_letters() {
+    let (keys, first): (usize, usize) = umbel_testkit::size((10, 14), (50, 70));
     for (pure, others) in [(1, 0), (0, 1), (3, 3)] {
         let bench = Bench::new();
         let jobs = |bad| {
-            (0..150).map(move |it| {
-                (it % 50, if (70..70 + bad).contains(&it) { (1, true) } else { (3, false) })
+            (0..3 * keys).map(move |it| {
+                (it % keys, if (first..first + bad).contains(&it) { (1, true) } else { (3, false) })
             })
         };
         tell::<true>(&bench, jobs(pure)).await;

@@ -36,7 +36,9 @@ async fn after_an_outage_mail_and_reminders_run_in_the_order_of_their_times() {
         let expected = ["early", "expiry", "late"].map(|it| vec![it; each]).concat();
         assert!(keys.iter().all(|key| second.texts(key) == expected));
     }
-    for (keys, each) in [(1, 1), (1, 100), (100, 1), (5, 20)] {
+    let shapes =
+        umbel_testkit::size(vec![(1, 70), (70, 1)], vec![(1, 1), (1, 100), (100, 1), (5, 20)]);
+    for (keys, each) in shapes {
         for (one, other) in Bench::both().zip(Bench::both()) {
             check::<true>(one, keys, each).await;
             check::<false>(other, keys, each).await;

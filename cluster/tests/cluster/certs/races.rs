@@ -74,7 +74,7 @@ fn child(state: &Path) -> Child {
 
 #[test]
 fn concurrent_processes_get_the_same_new_authority() {
-    for _ in 0..5 {
+    for _ in 0..umbel_testkit::size(1, 5) {
         let outer = TempDir::new().unwrap();
         let state = outer.path().join("not there yet");
         let mut children: Vec<_> = (0..8).map(|_| child(&state)).collect();

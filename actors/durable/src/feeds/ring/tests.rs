@@ -65,7 +65,7 @@ impl Model {
 
 #[test]
 fn a_ring_yields_only_successors_although_hints_are_lost_repeated_and_reordered() {
-    for mut seed in 0..100_u64 {
+    for mut seed in 0..umbel_testkit::size(25_u64, 100) {
         let mut below = |bound: usize| {
             seed = mixed(seed.wrapping_add(0x9e37_79b9_7f4a_7c15));
             seed as usize % bound
