@@ -190,8 +190,6 @@ fn steps() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(proptest::test_runner::Config::with_cases(umbel_testkit::size(40, 256)))]
-
     #[test]
     fn after_any_faults_each_reader_has_the_right_members(steps in vec(steps(), 0..400)) {
         let mut net = Net::new();
