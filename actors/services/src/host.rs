@@ -77,8 +77,8 @@ pub struct ServiceHost<S> {
     instance: String,
     make: Arc<dyn Fn() -> S + Send + Sync>,
     options: HostOptions,
-    /// The added middleware. It is not part of `options`, which a manager and a configuration can replace.
-    middleware: Chain,
+    /// The part of the middleware in `options` that stays when they are replaced.
+    added: Chain,
 }
 
 impl<S> Clone for ServiceHost<S> {
@@ -88,7 +88,7 @@ impl<S> Clone for ServiceHost<S> {
             instance: self.instance.clone(),
             make: self.make.clone(),
             options: self.options.clone(),
-            middleware: self.middleware.clone(),
+            added: self.added.clone(),
         }
     }
 }
@@ -120,29 +120,27 @@ impl<S: Service> ServiceHost<S> {
     /// start and restart.
     pub fn new(name: impl Into<Arc<str>>, make: impl Fn() -> S + Send + Sync + 'static) -> Self {
         let (instance, options) = ("1".to_owned(), HostOptions::default());
-        Self {
-            name: name.into(),
-            instance,
-            make: Arc::new(make),
-            options,
-            middleware: Chain::new(),
-        }
+        Self { name: name.into(), instance, make: Arc::new(make), options, added: Chain::new() }
     }
 
     /// Sets the options.
     #[must_use]
     pub fn options(mut self, options: HostOptions) -> Self {
-        self.options = options;
+        let middleware = self.added.clone().then(&options.middleware);
+        self.options = HostOptions { middleware, ..options };
         self
     }
 
     /// Adds middleware that each request passes through before it is executed, inside the existing
     /// middleware.
     ///
-    /// It runs inside [`HostOptions::middleware`], and stays when other options or a configuration replace that.
+    /// Later options and a configuration keep it, and put their middleware inside it. So their cache or fallback
+    /// cannot answer a request that it refuses. A repeated [id](crate::CallOptions::id) gets the remembered outcome
+    /// without any middleware.
     #[must_use]
     pub fn middleware(mut self, chain: &Chain) -> Self {
-        self.middleware = self.middleware.then(chain);
+        self.options.middleware = self.options.middleware.then(chain);
+        self.added = self.added.then(chain);
         self
     }
 
@@ -161,15 +159,14 @@ impl<S: Service> ServiceHost<S> {
     }
 
     pub(crate) fn configured(mut self, config: &ServicesConfig) -> Self {
-        config.apply_to_host(&self.name, &mut self.options);
+        config.apply_to_host(&self.name, &self.added, &mut self.options);
         self
     }
 
     /// Creates a child specification named `service/{name}/{instance}`, for a supervisor of your
     /// own. That supervisor's restart intensity then limits the restarts.
     pub fn child(self, system: &System) -> ServiceChild {
-        let mut options = self.options.sane();
-        options.middleware = options.middleware.then(&self.middleware);
+        let options = self.options.sane();
         let shutdown = Shutdown::Timeout(options.drain);
         let shared = Arc::new(Shared::new(self.name.clone(), options, &**system.clock()));
         let (make, methods) = (self.make, Arc::new(Methods::<S>::of_service()));
@@ -306,7 +303,6 @@ impl<S> fmt::Debug for ServiceHost<S> {
             .field("name", &self.name)
             .field("instance", &self.instance)
             .field("options", &self.options)
-            .field("middleware", &self.middleware)
             .finish_non_exhaustive()
     }
 }

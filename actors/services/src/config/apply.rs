@@ -3,6 +3,7 @@
 use super::middleware::{MiddlewareConfig, chain};
 use super::value::{Count, PositiveDuration};
 use super::{HostConfig, ServiceConfig, ServicesConfig};
+use crate::chain::Chain;
 use crate::host::HostOptions;
 use crate::services::ServiceOptions;
 
@@ -37,10 +38,10 @@ impl ServicesConfig {
     }
 
     /// Applies the settings for hosting a service.
-    pub(crate) fn apply_to_host(&self, service: &str, options: &mut HostOptions) {
-        self.default.host.apply(service, options);
+    pub(crate) fn apply_to_host(&self, service: &str, outer: &Chain, options: &mut HostOptions) {
+        self.default.host.apply(service, outer, options);
         if let Some(own) = self.services.get(service) {
-            own.host.apply(service, options);
+            own.host.apply(service, outer, options);
         }
     }
 }
@@ -60,7 +61,7 @@ impl ServiceConfig {
 }
 
 impl HostConfig {
-    fn apply(&self, service: &str, options: &mut HostOptions) {
+    fn apply(&self, service: &str, outer: &Chain, options: &mut HostOptions) {
         set(&mut options.workers, self.workers.map(count));
         set(&mut options.queue, self.queue.map(count));
         set(&mut options.queue_bytes, self.queue_bytes.map(count));
@@ -75,7 +76,8 @@ impl HostConfig {
         let failures = self.health_failures.map(count);
         set(&mut options.health_failures, failures.map(|it| u32::try_from(it).unwrap_or(u32::MAX)));
         set(&mut options.drain, self.drain.map(duration));
-        set(&mut options.middleware, self.middleware.as_deref().map(|it| chain(it, service)));
+        let configured = self.middleware.as_deref().map(|it| chain(it, service));
+        set(&mut options.middleware, configured.map(|it| outer.clone().then(&it)));
     }
 }
 

@@ -457,8 +457,8 @@ async fn a_request_that_json_cannot_represent_gets_no_cached_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn added_middleware_outlasts_options_and_configuration() {
-    let text = "[default.host]\nmiddleware = [{ logging = {} }]";
+async fn added_middleware_stays_outside_that_of_later_options_and_a_configuration() {
+    let text = "[default.host]\nmiddleware = [{ fallback = { method = 'echo', value = 'x' } }]";
     let config = ServicesConfig::parse(text, ConfigFormat::Toml, []).unwrap();
     let builder = ServiceManager::builder(&system()).host("desk", HostOptions::default());
     let services = builder.config(config).build();
