@@ -206,6 +206,7 @@ impl RuntimeBuilder {
     /// layers.
     ///
     /// Each call wraps the earlier ones, as with axum's `Router::layer`. So the last layer sees a request first.
+    /// The request's path lacks the module's prefix there, and [`OriginalUri`](axum::extract::OriginalUri) has it.
     #[cfg(feature = "http")]
     pub fn routes_through(
         mut self,

@@ -129,11 +129,13 @@ impl Http {
             .map_err(|why| refused(Failure::new(format!("its routers conflict: {why}"))))?;
         let routers =
             [(instance.module.prefix(), relative), ("/".into(), absolute.unwrap_or_default())];
-        let routers: Vec<_> = routers
+        let routers = routers
             .into_iter()
             .filter(|(_, router)| Group::is_needed(router))
-            .map(|(prefix, router)| (prefix, self.with_layers(instance, router)))
-            .collect();
+            .map(|(prefix, router)| (prefix, self.with_layers(instance, router)));
+        // axum panics at a `route_layer` on a router that has only a fallback.
+        let routers: Vec<_> = contained::run(|| routers.collect())
+            .map_err(|why| refused(Failure::new(format!("`routes_through` failed: {why}"))))?;
         Ok((!routers.is_empty()).then_some(PreparedRoutes(routers)))
     }
 

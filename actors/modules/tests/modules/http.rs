@@ -382,6 +382,14 @@ async fn a_second_layer_wraps_the_first_and_keeps_its_check() {
 }
 
 #[tokio::test]
+async fn when_adding_a_layer_panics_the_start_fails_and_names_the_module() {
+    let builder = Runtime::builder("shop").module(|| Web::new("catalog")).http(config());
+    let why =
+        builder.routes_through(|_| panic!("no routes")).start().await.unwrap_err().to_string();
+    assert!(why.contains("catalog") && why.contains("no routes"), "{why}");
+}
+
+#[tokio::test]
 async fn a_healthy_module_does_not_hide_a_failed_check_of_the_same_name() {
     let builder = Runtime::builder("shop").module(|| Web::new("node"));
     let site = Site::start(builder.ready_when("node", || Err("no lease".into()))).await;
