@@ -128,7 +128,7 @@ async fn services_reject_when_full_fall_back_when_down_and_recover() {
 
 #[tokio::test]
 async fn bank_finds_the_bug_of_the_naive_bank_and_none_in_the_careful_one() {
-    let seeds = umbel_testkit::size("1", "5");
+    let seeds = umbel_testkit::size("1", "20");
     let printed = run_with("bank", &["story", seeds]).await;
     let passed = format!("the careful bank: {seeds} seeds");
     let story = [
