@@ -76,7 +76,7 @@ fn world(world: World, is_atomic: bool) -> World {
 
 #[test]
 fn queries_tell_in_and_a_projection_survive_crashes() {
-    passes(|it| world(it, true).seeds(umbel_testkit::size(15, 50)));
+    passes(|it| world(it, true).seeds(50));
 }
 
 #[test]

@@ -64,6 +64,6 @@ async fn guests(host: Host, _: Node) -> Result<(), Failure> {
 #[test]
 fn under_crashes_and_partitions_all_guests_get_each_line_once_and_the_right_members() {
     check(|world| {
-        world.seeds(size(1, 10)).apps(3, chat).workload(guests).settles_within(300 * SECOND)
+        world.seeds(size(2, 10)).apps(3, chat).workload(guests).settles_within(300 * SECOND)
     });
 }
