@@ -236,7 +236,8 @@ fn report_cancelled(head: &SlotHead) {
 
 #[cold]
 fn report_second_failure(head: &SlotHead, why: ActorProcessingErr) {
-    let (actor, text) = (head.label(), chain(&*why));
+    let actor = head.label();
+    let text = chain(&*why);
     if text != LEASE_LOST {
         tracing::warn!(target: "umbel", %actor, why = %text, "the hook `failed` has failed, too");
     }

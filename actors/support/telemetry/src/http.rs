@@ -220,7 +220,9 @@ where
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let span = self.traces.span(&request);
-        request.extensions_mut().insert(Traced);
+        if !self.traces.skips_traced {
+            request.extensions_mut().insert(Traced);
+        }
         let answer = span.in_scope(|| self.inner.call(request));
         HttpTracedFuture { answer, span }
     }
