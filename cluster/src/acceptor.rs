@@ -128,7 +128,7 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
         && let Some(why) = greeting::clock_ahead(context, &hello.node)
     {
         context.refusals.note("clock", &format!("{peer} at {address}: {why}"));
-        return answer(stream, greeting::declined(context, &hello, why)).await;
+        return answer(stream, Answer::Declined(why)).await;
     }
     let verdict = match welcome {
         Err(refusal) => Err(refusal),
@@ -146,10 +146,9 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
     context.simulate_delay("cluster.acceptor.answer-late").await;
     match verdict {
         Ok(welcome) => {
-            let protocol = welcome.protocol;
             let greeted = async {
                 greeting::send(&mut stream, &Answer::Welcome(welcome)).await?;
-                greeting::introduce(&mut stream, protocol).await
+                greeting::introduce(&mut stream).await
             };
             match greeted.await {
                 Ok(()) => {}
@@ -162,7 +161,7 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
                 }
             }
             let path = Path { sensor, origin: Some(address), fallbacks: 0 };
-            let admitted = Admitted { stream, proof, protocol, path, began };
+            let admitted = Admitted { stream, proof, path, began };
             let opened = match hello.lane {
                 Lane::Control => Coordinate::ControlOpened(hello, admitted),
                 Lane::Data => Coordinate::DataOpened(hello, admitted),

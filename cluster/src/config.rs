@@ -57,8 +57,8 @@ pub struct NodeConfig {
     /// This setting applies to the node's default TCP transport. Configure any other transport
     /// directly, for example with [`TcpTransport::busy_poll`](crate::TcpTransport::busy_poll).
     pub busy_poll: bool,
-    /// The highest protocol version that the node uses. Tests lower it to run a node as an earlier
-    /// release.
+    /// A setting without effect, which stays for programs that list all fields. The start logs a warning
+    /// unless it has its default.
     #[doc(hidden)]
     pub protocol_max: u16,
 }
@@ -102,7 +102,7 @@ impl NodeConfig {
         }
     }
 
-    /// Checks that each value is within its limits.
+    /// Checks that each value is within its limits, and warns of one that is ignored.
     pub(crate) fn check(&self) -> Result<(), StartError> {
         self.peers.check()?;
         let zero = [
@@ -122,6 +122,13 @@ impl NodeConfig {
         let age = self.link_age_max;
         if !(Self::LINK_AGE_LEAST..=Self::LINK_AGE_MOST).contains(&age) {
             return Err(StartError::LinkAge(age));
+        }
+        if self.protocol_max != PROTOCOL.max {
+            tracing::warn!(
+                target: "umbel",
+                "`protocol_max` is {}, but this node uses only protocol version {PROTOCOL}: remove the setting",
+                self.protocol_max
+            );
         }
         Ok(())
     }

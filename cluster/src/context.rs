@@ -39,9 +39,9 @@ use crate::topics::{Backlogs, HeldCredit, Interests, Losses, Sink};
 /// The protocol versions that this build supports.
 ///
 /// Raise `max` when a change to the protocol, or to its limits, would make an older node
-/// misinterpret a message; see the test `each_protocol_version_has_its_constants`. A feature that
-/// both ends must support checks the version that the two nodes agreed on.
-pub(crate) const PROTOCOL: VersionRange = VersionRange { min: 1, max: 4 };
+/// misinterpret a message; see the test `each_protocol_version_has_its_constants`. Keep `min` at
+/// the version of the previous release.
+pub(crate) const PROTOCOL: VersionRange = VersionRange { min: 4, max: 4 };
 
 /// Interval at which tasks that wait for a lane check it again.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -191,7 +191,7 @@ impl NodeContext {
     /// Returns the terms that this node offers and checks in handshakes.
     pub(crate) fn terms(&self) -> Terms {
         Terms {
-            protocol: VersionRange { max: self.config.protocol_max, ..PROTOCOL },
+            protocol: PROTOCOL,
             codec: CodecId(CODEC_ID),
             cluster: self.identity.cluster.clone(),
             node: NodeId::clone(&self.me.load()),
@@ -235,7 +235,8 @@ impl NodeContext {
     }
 
     pub(crate) fn add_link(&self, peer: &NodeId, control: ControlSender) {
-        self.interests.link_up(&self.me(), self.peer(peer), control.clone());
+        control.send_empty_maps(&self.me());
+        self.interests.link_up(self.peer(peer), control.clone());
         self.rooms.set_link(peer, Some(control.clone()));
         self.controls.lock().insert(peer.clone(), control);
         self.links_changed.send_modify(|changes| *changes += 1);
@@ -263,11 +264,6 @@ impl NodeContext {
     /// Returns whether the link with this incarnation of a node is up.
     pub(crate) fn is_linked(&self, node: &NodeId) -> bool {
         self.controls.lock().contains_key(node)
-    }
-
-    /// Returns whether a refusal from a linked node proves that the request was not handled.
-    pub(crate) fn refusals_are_exact(&self, node: &NodeId) -> bool {
-        self.controls.lock().get(node).is_some_and(ControlSender::refusals_are_exact)
     }
 
     /// Returns whether this node can never link with a member because neither of the two listens.

@@ -77,8 +77,8 @@ pub trait Extension: Send + Sync + 'static {
     /// Returns the name that identifies this protocol on all nodes, of at most 63 bytes.
     fn name(&self) -> &str;
 
-    /// Reports a link that can carry packets. Peers that were linked before [`Node::extend`] are
-    /// reported too. A peer that is too old for extensions is never reported.
+    /// Reports a link that has come up. Peers that were linked before [`Node::extend`] are
+    /// reported too.
     ///
     /// [`Node::extend`]: crate::Node::extend
     fn peer_up(&self, peer: &NodeId);
@@ -134,7 +134,7 @@ pub enum PacketError {
     /// No link to the peer is up.
     #[error("the node is not linked with the peer")]
     NotLinked,
-    /// The peer is too old for extensions.
+    /// The peer is too old for extensions. This error does not occur, because such a peer cannot link.
     #[error("the peer is too old for extensions: update it")]
     TooOld,
     /// More than 1 MiB waits to be written to the peer's control lane.

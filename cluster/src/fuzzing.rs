@@ -32,7 +32,7 @@ use crate::config::NodeConfig;
 use crate::context::PROTOCOL;
 use crate::greeting;
 use crate::lane::{ControlLane, ControlMessage, DataLane, FRAME_BYTES_MAX, LaneHost, Publication};
-use crate::topics::{Audience, updates};
+use crate::topics::Audience;
 use crate::transport::ByteStream;
 
 /// The maximum number of polls before a reader counts as hanging. Its input is always ready, and
@@ -112,11 +112,11 @@ pub fn control(bytes: &[u8]) {
                 ControlMessage::Core(Control::Registry(message)) => {
                     registry.step(RegistryInput::Received { from, message }).is_ok()
                 }
-                message => updates(&from, message).is_ok_and(|updates| {
-                    updates
-                        .into_iter()
-                        .all(|(topic, it)| audience.update(&from.name, &topic, it).is_ok())
-                }),
+                ControlMessage::Subscriptions(announcement) => announcement
+                    .changes
+                    .into_iter()
+                    .all(|(topic, it)| audience.update(&from.name, &topic, it).is_ok()),
+                _ => true,
             };
             if !goes_on {
                 return;

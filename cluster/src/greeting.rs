@@ -2,9 +2,8 @@
 //!
 //! It has two parts. The first part is a [`Hello`] and its [`Answer`]. Their encoding never
 //! changes, so any two versions can read each other's range of protocol versions. Both ends then
-//! use the highest common version. From version [`INTRODUCTION_SINCE`] on, each end sends a second
-//! part: its length, and fields that a receiver skips if it does not know them. Future additions to
-//! the handshake belong in the second part.
+//! use the highest common version. Each end sends a second part: its length, and fields that a
+//! receiver skips if it does not know them. Future additions to the handshake belong in that part.
 
 use std::time::Duration;
 
@@ -15,8 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 use umbel_actors::codec::{self, DecodeError, Limits};
 use umbel_protocol::{
-    Endpoint, Held, Hello, Incarnation, Lane, LinkId, NodeId, NodeName, Reason, Refusal, Terms,
-    Welcome,
+    Endpoint, Held, Hello, Lane, LinkId, NodeId, NodeName, Reason, Refusal, Terms, Welcome,
 };
 
 use self::fallback::SMALL_PACKET_BYTES;
@@ -35,9 +33,6 @@ const MAGIC: [u8; 4] = *b"umbl";
 /// endpoint, whose lengths are limited.
 pub(crate) const GREETING_BYTES_MAX: usize = 2048;
 
-/// The first protocol version whose handshake has a second part.
-const INTRODUCTION_SINCE: u16 = 2;
-
 /// The maximum size of the second part, in bytes. It leaves room for fields of later versions.
 const INTRODUCTION_BYTES_MAX: usize = 64 << 10;
 
@@ -46,8 +41,7 @@ const INTRODUCTION_BYTES_MAX: usize = 64 << 10;
 pub(crate) enum Answer {
     Welcome(Welcome),
     Refused(Refusal),
-    /// A refusal for a reason that [`Refusal`] does not contain. Only sent to peers that support
-    /// version 2.
+    /// A refusal for a reason that [`Refusal`] does not contain.
     Declined(Reason),
 }
 
@@ -55,8 +49,6 @@ pub(crate) enum Answer {
 pub(crate) struct Admitted {
     pub(crate) stream: Box<dyn ByteStream>,
     pub(crate) proof: Option<Proof>,
-    /// The protocol version of this connection.
-    pub(crate) protocol: u16,
     pub(crate) path: Path,
     /// The start of its handshake.
     pub(crate) began: Instant,
@@ -240,9 +232,9 @@ impl Call<'_> {
             Answer::Declined(why) => Err(DialError::Declined { by: peer.node.clone(), why }),
             Answer::Welcome(welcome) => {
                 terms.judge_welcome(&welcome, &peer, *expect).map_err(refused)?;
-                let (protocol, path) = (welcome.protocol, Path { sensor, ..Path::default() });
-                introduce(&mut stream, protocol).await.map_err(invalid)?;
-                Ok((welcome, Admitted { stream, proof, protocol, path, began }))
+                let path = Path { sensor, ..Path::default() };
+                introduce(&mut stream).await.map_err(invalid)?;
+                Ok((welcome, Admitted { stream, proof, path, began }))
             }
         }
     }
@@ -268,16 +260,6 @@ pub(crate) fn clock_ahead(context: &NodeContext, node: &NodeId) -> Option<Reason
     )))
 }
 
-/// Creates an answer that refuses a hello with a reason in text form.
-pub(crate) fn declined(context: &NodeContext, hello: &Hello, why: Reason) -> Answer {
-    if hello.protocol.contains(INTRODUCTION_SINCE) {
-        return Answer::Declined(why);
-    }
-    // This is the closest refusal that older nodes know. Its text also asks to restart the node.
-    let now = u64::try_from(context.system.clock().now().as_micros()).unwrap_or(u64::MAX);
-    Answer::Refused(Refusal::Fenced { known: Incarnation(now) })
-}
-
 /// Receives the hello of a dialling node.
 pub(crate) async fn receive_hello(
     stream: &mut Box<dyn ByteStream>,
@@ -285,14 +267,8 @@ pub(crate) async fn receive_hello(
     receive(stream).await
 }
 
-/// Exchanges the second part of the greeting, if the common `protocol` has one.
-pub(crate) async fn introduce(
-    stream: &mut Box<dyn ByteStream>,
-    protocol: u16,
-) -> Result<(), GreetingError> {
-    if protocol < INTRODUCTION_SINCE {
-        return Ok(());
-    }
+/// Exchanges the second part of the greeting.
+pub(crate) async fn introduce(stream: &mut Box<dyn ByteStream>) -> Result<(), GreetingError> {
     // This version has no fields to send.
     write(stream, Vec::new()).await?;
     let theirs = read(stream, INTRODUCTION_BYTES_MAX).await?;

@@ -27,7 +27,7 @@ pub(crate) use control::{
 pub(crate) use data::{DataLane, LaneBounds, Obstacle};
 pub(crate) use driver::LaneEnd;
 pub(crate) use frame::{
-    ENDED_SINCE, FRAME_BYTES_MAX, FrameError, Place, Tally, next_field, read_frames, skip_field,
+    FRAME_BYTES_MAX, FrameError, Place, Tally, next_field, read_frames, skip_field,
 };
 pub(crate) use host::{LaneHost, Publication};
 pub(crate) use send_pauses::Target;

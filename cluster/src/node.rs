@@ -380,7 +380,7 @@ impl Node {
                 return Some(format!("the link with {peer} (messages were not sent)"));
             }
             // A socket accepts a write although the peer has closed it.
-            (had_unwritten && pause >= farewell::still_max(&link.control))
+            (had_unwritten && pause >= farewell::BUSY_TIMEOUT)
                 .then(|| format!("the link with {peer} (messages may have been sent too late)"))
         });
         losses.collect()

@@ -106,9 +106,8 @@ impl ObservedNode for Observed {
     fn send(&self, to: &NodeId, packet: Vec<u8>) -> Result<(), &'static str> {
         let sent = self.node.context().send_packet(to, ExtensionName::cut(EXTENSION), packet);
         sent.map_err(|why| match why {
-            PacketError::TooOld => "older version",
             PacketError::Full | PacketError::TooLarge(_) => "link full",
-            PacketError::NotLinked => "not linked",
+            PacketError::NotLinked | PacketError::TooOld => "not linked",
         })
     }
 

@@ -69,7 +69,7 @@ impl Rooms {
         if let Some(number) = numbers.remove(peer) {
             up.remove(&number);
         }
-        if let Some(control) = control.filter(ControlSender::takes_packets) {
+        if let Some(control) = control {
             *last += 1;
             numbers.insert(peer.clone(), *last);
             up.insert(*last, Link { control, unread: Vec::new() });

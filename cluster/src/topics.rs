@@ -7,7 +7,6 @@ mod gap_watch;
 mod gaps;
 mod held_credit;
 mod interests;
-mod legacy;
 mod losses;
 mod outgoing;
 mod sink;
@@ -37,7 +36,7 @@ use self::audience::Counts;
 pub(crate) use self::backlogs::Backlogs;
 pub use self::gap_watch::{Gap, GapWatch};
 pub(crate) use self::held_credit::HeldCredit;
-pub(crate) use self::interests::{Interests, updates};
+pub(crate) use self::interests::Interests;
 use self::interests::{Receivers, Route};
 use self::losses::Loss;
 pub(crate) use self::losses::Losses;
@@ -200,7 +199,7 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
     ///
     /// The limit is 10 s for a node that has a subscriber with [`Overflow::Wait`], for such a
     /// subscriber on this node, and behind large messages. Both limits grow with a `ping_interval`
-    /// above one second. A node of an earlier release of this crate is not skipped.
+    /// above one second.
     ///
     /// If the call is cancelled, the nodes and subscribers that had no room yet count the message as
     /// missed or lost. All others get it, once the call has been polled.
@@ -271,9 +270,13 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
             here.count_lost(1);
             context.losses.note(self.name(), node.as_str(), Loss::OtherMessages);
         }
-        let (place, payload) = (self.sink.next_position(), Arc::new(payload));
+        let (position, payload) = (self.sink.next_position(), Arc::new(payload));
         let is_hurried = deadline < Duration::from_secs(1);
-        Ok((Outgoing { context, topic, schema, place, payload, is_hurried }, compatible, published))
+        Ok((
+            Outgoing { context, topic, schema, position, payload, is_hurried },
+            compatible,
+            published,
+        ))
     }
 
     fn conclude(&self, planned: Published, here: Delivered, nodes_lost: usize) -> Published {

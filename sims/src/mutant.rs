@@ -117,7 +117,7 @@ pub enum Mutant {
     MissesNews,
     /// Nodes do not learn what their peers have sent on each lane, so they miss a dead one.
     NoProbes,
-    /// A publisher waits without a limit for a node that has no room.
+    /// A publisher waits for a node that has no room until their link closes.
     EndlessPublish,
     /// A subscriber learns of a gap only with its next message.
     HidesLastGap,

@@ -25,7 +25,8 @@ pub enum Control {
     Swim(Vec<u8>),
     /// A part or a change of the sender's registry entries.
     Registry(RegistryMessage),
-    /// A part or a change of the topics that the sender has subscribers for.
+    /// A part or a change of the topics that the sender has subscribers for. Nodes send only an
+    /// empty one, and announce their subscriptions in a message of their own.
     Interest(InterestMessage),
     /// Watches an actor of the receiver. When it ends, the receiver reports one [`Ended`].
     Watch {
@@ -41,7 +42,7 @@ pub enum Control {
     },
     /// A watched actor has ended, or did not exist.
     ///
-    /// From protocol version 3 on, only [`Ended::TooManyWatches`] is sent in this message. The
+    /// Only [`Ended::TooManyWatches`] is sent in this message. The
     /// other reasons take the data lane, where they follow the actor's messages.
     Ended {
         /// The watch's token.

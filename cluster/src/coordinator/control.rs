@@ -17,10 +17,8 @@ impl Turn<'_> {
         let context = &self.shell.context;
         let message = match message {
             ControlMessage::Core(message) => message,
-            ControlMessage::Subscriptions(_)
-            | ControlMessage::Schemas(_)
-            | ControlMessage::Waiting(_) => {
-                return self.stepped(id, context.interests.received(&from, message));
+            ControlMessage::Subscriptions(announcement) => {
+                return self.stepped(id, context.interests.received(&from, announcement));
             }
             ControlMessage::Packet(extension, packet)
                 if extension.as_str() == observe::EXTENSION =>
@@ -82,9 +80,8 @@ impl Turn<'_> {
             Control::Registry(message) => {
                 context.registry(RegistryInput::Received { from, message })
             }
-            Control::Interest(_) => {
-                context.interests.received(&from, ControlMessage::Core(message))
-            }
+            // This map is always empty.
+            Control::Interest(_) => Ok(()),
             Control::Watch { actor, token } => {
                 link.watch(context.actor(actor), token, &self.own);
                 Ok(())

@@ -8,7 +8,7 @@ use umbel_protocol::{NodeId, NodeName};
 
 use crate::extension::{ExtendError, Extension, ExtensionName, Registration};
 
-/// The extensions of a node, and the linked peers that can receive packets. When this is dropped,
+/// The extensions of a node, and its linked peers. When this is dropped,
 /// all peers are reported as down.
 #[derive(Default)]
 pub(super) struct Extensions {

@@ -5,25 +5,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use crate::lane::ControlSender;
-
 /// Maximum time for which a closed link waits for its peer while no data moves.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The same limit for a peer that runs, but whose application may be busy.
-pub(super) const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same limit for a peer that runs, but whose application may be busy. The goodbye of a busy node
+/// overtakes its last messages.
+pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum time of a farewell, so that a peer cannot keep it open by sending slowly.
 const FAREWELL_MAX: Duration = Duration::from_secs(60);
 
 /// The time between two readings of the progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Returns the time for which the receiver of a goodbye waits on this link while no data moves. The goodbye of a busy
-/// node overtakes its last messages.
-pub(crate) fn still_max(control: &ControlSender) -> Duration {
-    if control.knows_control_threads() { BUSY_TIMEOUT } else { CLOSE_TIMEOUT }
-}
 
 /// Runs `work`, and returns the longest time for which the runtime has not polled it.
 pub(crate) async fn longest_pause(work: impl Future) -> Duration {

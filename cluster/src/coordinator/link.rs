@@ -24,7 +24,7 @@ use super::progress::Progress;
 use crate::context::NodeContext;
 use crate::lane::{
     Bulk, BulkThread, ControlEnd, ControlLane, ControlMessage, ControlReader, ControlSender,
-    DataLane, ENDED_SINCE, LaneEnd,
+    DataLane, LaneEnd,
 };
 use crate::peer::{Peer, PeerLink, WATCHES_MAX};
 use crate::task::{spawn_owned, spawn_owned_on};
@@ -38,7 +38,6 @@ const CONTROL_QUEUE_MAX: usize = 4;
 /// A link that is up: its lanes, their tasks, and the peer's watches on actors of this node.
 pub(super) struct Link {
     pub(super) id: LinkId,
-    protocol: u16,
     pub(super) peer: Arc<Peer>,
     pub(super) control: ControlSender,
     data: Arc<DataLane>,
@@ -68,8 +67,6 @@ pub(super) struct Link {
 pub(super) struct Streams {
     pub(super) control: Box<dyn ByteStream>,
     pub(super) data: Renewable,
-    /// The protocol version that the two nodes agreed on.
-    pub(super) protocol: u16,
 }
 
 /// The tasks that drive the lanes of a link.
@@ -94,7 +91,7 @@ impl Link {
     ) -> Self {
         let bounds = context.config.lane_bounds();
         let data = DataLane::new(context.clone(), peer.id.name.as_str().into(), &bounds);
-        let control = ControlSender::new(streams.protocol).ahead_of(&data);
+        let control = ControlSender::new(data.signals.clone());
         let (reader, writer) = ControlLane::new(streams.control).split();
         let mut lane_checks = LaneChecks::default();
         let stream = lane_checks.watch(Lane::Data, streams.data);
@@ -119,7 +116,6 @@ impl Link {
         let (connections, watched) = (BTreeMap::new(), BTreeMap::new());
         Self {
             id,
-            protocol: streams.protocol,
             peer,
             control,
             data,
@@ -287,7 +283,6 @@ impl Link {
 
     /// Closes the link after the peer has said goodbye.
     pub(super) fn answer_goodbye(self) -> AbortOnDropHandle<()> {
-        let still_max = farewell::still_max(&self.control);
         self.control.close();
         self.data.close();
         self.data.bulk.close();
@@ -297,7 +292,7 @@ impl Link {
         spawn_owned_on(&self.application, async move {
             let bulk = end_of_bulk(&lane, bulk);
             let done = async { tokio::join!(data, control_reader, control_writer, bulk) };
-            farewell::while_moving(done, still_max, || lane_checks.moved_bytes()).await;
+            farewell::while_moving(done, BUSY_TIMEOUT, || lane_checks.moved_bytes()).await;
             drop((watches, thread));
         })
     }
@@ -315,18 +310,14 @@ impl Link {
             return self.control.send(&Control::Ended { token, why: Ended::TooManyWatches });
         }
         let (id, own, watch) = (self.id, own.clone(), actor.map(|actor| actor.watch()));
-        let (protocol, control, data) = (self.protocol, self.control.clone(), self.data.clone());
+        let data = self.data.clone();
         let watch = spawn_owned(async move {
             let why = match watch {
                 Some(watch) => ended(watch.await),
                 // The actor may have just ended, so this report also follows its messages.
                 None => Ended::NoSuchActor,
             };
-            if protocol >= ENDED_SINCE {
-                data.report_end(token, &why).await;
-            } else {
-                control.send(&Control::Ended { token, why });
-            }
+            data.report_end(token, &why).await;
             let _ = own.tell(Coordinate::WatchedEnded(id, token)).await;
         });
         self.watched.insert(token, watch);

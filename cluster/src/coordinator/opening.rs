@@ -110,10 +110,9 @@ impl Turn<'_> {
             unreachable!("`Peers` reports a link as up only after both its lanes are open");
         };
         let side = if dialled.is_some() { Side::Dialler } else { Side::Acceptor };
-        let protocol = control.protocol;
         let (control, control_connection) = self.connection(control, side);
         let (data, data_connection) = self.connection(data, side);
-        let streams = Streams { control: Box::new(control), data, protocol };
+        let streams = Streams { control: Box::new(control), data };
         let context = self.shell.context.clone();
         let peer = context.peer(id);
         let thread = self.links.bulk_thread.clone();
@@ -131,7 +130,6 @@ impl Turn<'_> {
         }
         opened.dialled = dialled;
         context.add_link(id, opened.control.clone());
-        let takes_packets = opened.control.takes_packets();
         self.links.rides.link_up(&mut opened, &context, &self.shell.transport);
         self.links.up.insert(link, opened);
         if let Some(bulk) = bulk {
@@ -140,9 +138,7 @@ impl Turn<'_> {
         self.schedule_check();
         metrics::gauge!("umbel_links").set(self.links.up.len() as f64);
         tracing::info!(target: "umbel", peer = %id, %link, "linked");
-        if takes_packets {
-            self.links.extensions.peer_up(id);
-        }
+        self.links.extensions.peer_up(id);
         let updated = context.registry(RegistryInput::PeerUp { peer: id.clone() });
         if let Err(why) = updated {
             let why = LinkEnd::Violation(Reason::cut(why.to_string()));

@@ -108,8 +108,7 @@ impl Rides {
 
 /// Opens the rider's lane, and opens it again after each ride.
 ///
-/// Nodes do not announce whether they have a rider, so dialling is the only way to find out. A node
-/// that is too old to know this lane rejects the hello as invalid, and is dialled again and again.
+/// Nodes do not announce whether they have a rider, so dialling is the only way to find out.
 struct Dialler {
     link: LinkId,
     peer: NodeId,

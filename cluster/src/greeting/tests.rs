@@ -109,16 +109,16 @@ fn the_encoding_of_refusals_never_changes() {
 fn each_protocol_version_has_its_constants() {
     let limits = Limits::default();
     let shared = (MESSAGE_COSTS_BYTES, limits.depth_max, limits.empty_elements_max, CODEC_ID);
-    assert_eq!((PROTOCOL.min, PROTOCOL.max, shared), (1, 4, (1280, 64, 65_536, 1)));
+    assert_eq!((PROTOCOL.min, PROTOCOL.max, shared), (4, 4, (1280, 64, 65_536, 1)));
 }
 
-/// Exchanges the second part with a peer that uses `protocol` and sends `theirs`. Also returns the
+/// Exchanges the second part with a peer that sends `theirs`. Also returns the
 /// bytes that this end sent.
-async fn introduced(protocol: u16, theirs: &[u8]) -> (Result<(), GreetingError>, Vec<u8>) {
+async fn introduced(theirs: &[u8]) -> (Result<(), GreetingError>, Vec<u8>) {
     let (near, mut far) = tokio::io::duplex(1 << 20);
     far.write_all(theirs).await.unwrap();
     let mut near: Box<dyn ByteStream> = Box::new(near);
-    let result = introduce(&mut near, protocol).await;
+    let result = introduce(&mut near).await;
     drop(near);
     let mut ours = Vec::new();
     far.read_to_end(&mut ours).await.unwrap();
@@ -127,18 +127,12 @@ async fn introduced(protocol: u16, theirs: &[u8]) -> (Result<(), GreetingError>,
 
 #[tokio::test]
 async fn an_unknown_field_is_skipped_unless_it_is_mandatory() {
-    let (result, ours) = introduced(2, b"umbl\x05\0\0\0\x55\x03new").await;
+    let (result, ours) = introduced(b"umbl\x05\0\0\0\x55\x03new").await;
     assert!(result.is_ok(), "{result:?}");
     assert_eq!(ours, b"umbl\0\0\0\0");
-    let (result, _) = introduced(2, b"umbl\x05\0\0\0\xd5\x03new").await;
+    let (result, _) = introduced(b"umbl\x05\0\0\0\xd5\x03new").await;
     let why = result.unwrap_err().to_string();
     assert!(why.contains("mandatory header field 0xd5"), "{why}");
-    let (result, _) = introduced(2, b"umbl\x01\0\x01\0").await;
+    let (result, _) = introduced(b"umbl\x01\0\x01\0").await;
     assert!(matches!(result, Err(GreetingError::TooLarge { .. })), "{result:?}");
-}
-
-#[tokio::test]
-async fn a_node_with_protocol_version_1_receives_no_second_part() {
-    let (result, ours) = introduced(1, b"").await;
-    assert!(result.is_ok() && ours.is_empty(), "{result:?} {ours:?}");
 }

@@ -1,5 +1,6 @@
 //! The lane for cluster protocol messages between nodes.
 
+mod compat;
 mod window;
 
 use std::sync::Arc;
@@ -11,10 +12,9 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use umbel_actors::__private::deadlock::Wait;
 use umbel_actors::codec::{self, DecodeError, EncodeError, Limits};
-use umbel_protocol::{Control, ReplicaMessage, Topic};
+use umbel_protocol::Control;
 
 use self::window::{Class, Window};
-use super::data::DataLane;
 use super::frame::{FrameError, skip_field};
 use super::outbox::Outbox;
 use super::signals::Signals;
@@ -24,26 +24,21 @@ use crate::transport::ByteStream;
 
 /// A message on the control lane of a link.
 ///
-/// The messages of [`Control`] are the same in every version of the protocol. Version 2 added
-/// others, which start with the byte [`TAGGED`] and a tag. A receiver must understand tags that
-/// have their highest bit set, and skips other unknown ones.
+/// All but those of [`Control`] start with the byte [`TAGGED`] and a tag. A receiver must understand
+/// tags that have their highest bit set, and skips other unknown ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ControlMessage {
-    /// A message that every protocol version knows.
+    /// A message without a tag.
     Core(Control),
-    /// The fingerprints of the message types that the sender expects on its subscribed topics.
-    Schemas(ReplicaMessage<Topic, u32>),
     /// A packet of an extension.
     Packet(ExtensionName, Vec<u8>),
     /// The second part of the answer to a heartbeat.
     Sent(SentBytes),
-    /// The topics on which the sender has a subscriber that makes publishers wait.
-    Waiting(ReplicaMessage<Topic, ()>),
-    /// A part of the answer to a heartbeat: such a subscriber holds credit of this link.
+    /// A part of the answer to a heartbeat: a subscriber that makes publishers wait holds credit of this link.
     Holding,
     /// The long waits on the sender's node, for the detection of deadlocks.
     Blocked(Vec<Wait>),
-    /// Changes of the sender's subscriptions. They replace those of `Interest`, `Schemas` and `Waiting`.
+    /// Changes of the sender's subscriptions.
     Subscriptions(Announcement),
 }
 
@@ -55,19 +50,6 @@ pub(crate) struct SentBytes {
     pub(crate) bulk: Option<u64>,
     pub(crate) rider: Option<u64>,
 }
-
-/// The first protocol version with tagged messages.
-const TAGGED_SINCE: u16 = 2;
-
-/// The first protocol version whose nodes refuse only requests that were not handled. An older node
-/// also relays the refusal of an actor to which the handler has passed the reply on.
-const EXACT_REFUSALS_SINCE: u16 = 3;
-
-/// The first protocol version with [`ControlMessage::Subscriptions`].
-const SUBSCRIPTIONS_SINCE: u16 = 4;
-
-/// The first protocol version whose nodes can have a control thread.
-const CONTROL_THREAD_SINCE: u16 = 4;
 
 /// The first byte of a tagged message. No variant of [`Control`] has this index.
 const TAGGED: u8 = 0x7f;
@@ -107,8 +89,6 @@ pub(crate) struct ControlSender {
     outbox: Arc<Outbox>,
     /// Frames move from here to the outbox under this lock, so they keep their order.
     window: Arc<Mutex<Window>>,
-    /// The protocol version of the link.
-    protocol: u16,
     signals: Arc<Signals>,
 }
 
@@ -135,15 +115,9 @@ impl ControlEnd {
 }
 
 impl ControlSender {
-    /// Creates the sending half of a lane that uses this protocol version.
-    pub(crate) fn new(protocol: u16) -> Self {
-        let outbox = Arc::new(Outbox::new(BACKLOG_BYTES_MAX));
-        Self { outbox, window: Arc::default(), protocol, signals: Arc::default() }
-    }
-
-    /// Makes the messages of `data` wait for the earlier [signals](Signals) of this lane.
-    pub(crate) fn ahead_of(self, data: &DataLane) -> Self {
-        Self { signals: data.signals.clone(), ..self }
+    /// Creates the sending half of a lane. It shares `signals` with the data lane, whose messages wait for them.
+    pub(crate) fn new(signals: Arc<Signals>) -> Self {
+        Self { outbox: Arc::new(Outbox::new(BACKLOG_BYTES_MAX)), window: Arc::default(), signals }
     }
 
     /// Queues a message. Does nothing if the lane is closed.
@@ -157,8 +131,7 @@ impl ControlSender {
         Self::append([self], bytes, &encoded, class);
     }
 
-    /// Queues a message on several lanes. Lanes whose protocol version does not know the message
-    /// are skipped.
+    /// Queues a message on several lanes.
     pub(crate) fn send_to_all<'a>(
         lanes: impl IntoIterator<Item = &'a Self>,
         message: &ControlMessage,
@@ -166,62 +139,17 @@ impl ControlSender {
         // The change of one registration or subscription usually fits.
         let mut bytes = Vec::with_capacity(128);
         bytes.extend([0_u8; 4]);
-        let (encoded, since) = match message {
-            ControlMessage::Core(message) => {
-                (codec::encode(message, &mut bytes, CONTROL_BYTES_MAX), 0)
-            }
-            ControlMessage::Schemas(message) => {
-                bytes.extend([TAGGED, SCHEMAS]);
-                (codec::encode(message, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
-            }
-            ControlMessage::Packet(extension, packet) => {
-                bytes.extend([TAGGED, PACKET]);
-                let encoded = codec::encode(&(extension, packet), &mut bytes, CONTROL_BYTES_MAX);
-                (encoded, TAGGED_SINCE)
-            }
-            ControlMessage::Waiting(message) => {
-                bytes.extend([TAGGED, WAITING]);
-                (codec::encode(message, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
-            }
-            ControlMessage::Holding => {
-                bytes.extend([TAGGED, HOLDING]);
-                (Ok(()), TAGGED_SINCE)
-            }
-            ControlMessage::Blocked(waits) => {
-                bytes.extend([TAGGED, BLOCKED]);
-                (codec::encode(waits, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
-            }
+        let encoded = match message {
+            ControlMessage::Core(message) => codec::encode(message, &mut bytes, CONTROL_BYTES_MAX),
+            ControlMessage::Packet(name, packet) => put_tagged(&mut bytes, PACKET, &(name, packet)),
+            ControlMessage::Sent(sent) => put_tagged(&mut bytes, SENT, sent),
+            ControlMessage::Holding => put_tagged(&mut bytes, HOLDING, &()),
+            ControlMessage::Blocked(waits) => put_tagged(&mut bytes, BLOCKED, waits),
             ControlMessage::Subscriptions(changes) => {
-                bytes.extend([TAGGED, SUBSCRIPTIONS]);
-                (codec::encode(changes, &mut bytes, CONTROL_BYTES_MAX), SUBSCRIPTIONS_SINCE)
-            }
-            ControlMessage::Sent(sent) => {
-                bytes.extend([TAGGED, SENT]);
-                (codec::encode(sent, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
+                put_tagged(&mut bytes, SUBSCRIPTIONS, changes)
             }
         };
-        let lanes = lanes.into_iter().filter(|lane| lane.protocol >= since);
         Self::append(lanes, bytes, &encoded, Class::of(message));
-    }
-
-    /// Returns whether the peer can receive packets of extensions.
-    pub(crate) fn takes_packets(&self) -> bool {
-        self.protocol >= TAGGED_SINCE
-    }
-
-    /// Returns whether the peer knows [`ControlMessage::Subscriptions`].
-    pub(crate) fn takes_announcements(&self) -> bool {
-        self.protocol >= SUBSCRIPTIONS_SINCE
-    }
-
-    /// Returns whether both ends know that this lane can run while the others wait for a busy application.
-    pub(crate) fn knows_control_threads(&self) -> bool {
-        self.protocol >= CONTROL_THREAD_SINCE
-    }
-
-    /// Returns whether a refusal from the peer proves that the request was not handled.
-    pub(crate) fn refusals_are_exact(&self) -> bool {
-        self.protocol >= EXACT_REFUSALS_SINCE
     }
 
     /// Queues a packet of an extension, unless too much is queued already. Threads that send at the
@@ -231,9 +159,6 @@ impl ControlSender {
         extension: ExtensionName,
         packet: Vec<u8>,
     ) -> Result<(), PacketError> {
-        if !self.takes_packets() {
-            return Err(PacketError::TooOld);
-        }
         if self.outbox.is_closed() {
             return Err(PacketError::NotLinked);
         }
@@ -345,6 +270,11 @@ impl ControlSender {
     }
 }
 
+fn put_tagged(bytes: &mut Vec<u8>, tag: u8, body: &impl Serialize) -> Result<(), EncodeError> {
+    bytes.extend([TAGGED, tag]);
+    codec::encode(body, bytes, CONTROL_BYTES_MAX)
+}
+
 /// The two halves of a control lane's stream. Each half has its own task, because messages are rare
 /// here and only their order matters.
 pub(crate) struct ControlLane {
@@ -374,16 +304,10 @@ impl ControlReader {
         loop {
             self.read().await?;
             let decoded = match &self.bytes[..] {
-                [TAGGED, SCHEMAS, body @ ..] => {
-                    codec::decode(body, Limits::default()).map(ControlMessage::Schemas)
-                }
                 [TAGGED, PACKET, body @ ..] => codec::decode(body, Limits::default())
                     .map(|(extension, packet)| ControlMessage::Packet(extension, packet)),
                 [TAGGED, SENT, body @ ..] => {
                     codec::decode(body, Limits::default()).map(ControlMessage::Sent)
-                }
-                [TAGGED, WAITING, body @ ..] => {
-                    codec::decode(body, Limits::default()).map(ControlMessage::Waiting)
                 }
                 [TAGGED, HOLDING, ..] => Ok(ControlMessage::Holding),
                 [TAGGED, BLOCKED, body @ ..] => {

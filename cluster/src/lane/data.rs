@@ -41,7 +41,7 @@ use crate::transport::ByteStream;
 pub(crate) struct DataLane {
     me: Weak<Self>,
     pub(super) host: Arc<dyn LaneHost>,
-    /// The peer's name, in an `Arc` that no other lane shares: see `Publication::from`.
+    /// The peer's name.
     pub(super) peer: Arc<str>,
     pub(super) outbox: Outbox,
     pub(super) send_pauses: SendPauses,

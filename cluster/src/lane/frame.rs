@@ -15,7 +15,7 @@
 //! | 8 pause | `var` actor: send it nothing until it is resumed |
 //! | 9 resume | `var` actor |
 //! | 10 bulk wanted | empty: asks the side that dialled to open the bulk lane |
-//! | 11 ended | `var` token of a watch, reason; from protocol version 3 on |
+//! | 11 ended | `var` token of a watch, reason |
 //!
 //! Flags: 1 means that correlation ids follow (their count in one byte, then each as `var`). 2
 //! means that header fields follow (`var` total length, then for each field a tag byte, `var`
@@ -27,7 +27,7 @@
 //! |---|---|
 //! | 1 deadlines | for each correlation id, in order, a `var`: 0 if the ask has no known deadline, otherwise one more than the microseconds that were left when the frame was written |
 //! | 2 trace | the trace that the message or publication continues: trace id (16), span id (8), flags (1), all big endian, and `tracestate`; an invalid trace is ignored |
-//! | 3 place | the place of a publication: its series, and its number among all publications of the publisher's node to the topic in this series, each a `var`; then `var` skipped and the [`Tally`], if there are any |
+//! | 3 place | the place of a publication: its series, and its number among all publications of the publisher's node to the topic in this series, each a `var`; then `var` skipped and the [`Tally`] |
 //! | 4 stamp | the grant of an owned sender: the hash of its name (8), and its epoch as a `var` |
 
 mod header;
@@ -45,9 +45,6 @@ pub(crate) const FRAME_BYTES_MAX: usize = 1 << 20;
 
 /// The size of the length field before each frame, in bytes.
 pub(crate) const LENGTH_BYTES: usize = 4;
-
-/// The first protocol version with the frame [`Frame::Ended`].
-pub(crate) const ENDED_SINCE: u16 = 3;
 
 /// The maximum number of asks in one message.
 pub(crate) const ASKS_PER_MESSAGE_MAX: usize = 255;

@@ -58,8 +58,7 @@ pub(crate) trait LaneHost: Send + Sync + 'static {
 
 /// A publication that arrived from another node.
 pub(crate) struct Publication<'a> {
-    /// The name of the publisher's node. Each link has its own `Arc`, so receivers can tell links
-    /// apart by pointer.
+    /// The name of the publisher's node.
     pub(crate) from: &'a Arc<str>,
     pub(crate) place: Option<Place>,
     pub(crate) topic: &'a str,

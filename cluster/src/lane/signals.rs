@@ -4,14 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 
 use futures_util::task::AtomicWaker;
-use umbel_protocol::{Change, Control, ReplicaMessage};
 
 /// First token of the pings that follow signals. The tokens of other pings never reach it.
 pub(super) const FIRST_TOKEN: u64 = 3 << 62;
 
 /// The count of the *signals* on a link: the watches and subscriptions of this node.
 ///
-/// They travel on the control lane, followed by a ping. A peer of any version answers a ping after it
+/// They travel on the control lane, followed by a ping. The peer answers a ping after it
 /// has handled everything before it. The other lanes write no later message until then.
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
@@ -83,16 +82,5 @@ impl Signals {
     fn confirm(&self, count: u64) {
         self.confirmed.fetch_max(count, Ordering::AcqRel);
         self.data_lane.wake();
-    }
-}
-
-/// Returns whether later messages must not overtake `message`.
-pub(super) fn is_signal(message: &Control) -> bool {
-    match message {
-        Control::Watch { .. } => true,
-        Control::Interest(ReplicaMessage::Delta { changes, .. }) => {
-            changes.iter().any(|change| matches!(change, Change::Put { .. }))
-        }
-        _ => false,
     }
 }

@@ -134,8 +134,6 @@ pub(crate) struct Announcer {
     new: u64,
     /// Topics that were sent, and have changed or ended since.
     changed: BTreeSet<Topic>,
-    /// The number of further topics that the peer can store.
-    vacancies: usize,
     sent: Progress,
     pub(crate) confirmed: Progress,
     /// The progress at each ping without an answer.
@@ -156,20 +154,13 @@ pub(crate) struct Progress {
 }
 
 impl Announcer {
-    pub(crate) fn new(own: &OwnTopics, vacancies: usize) -> Self {
-        Self { linked_at: own.version, new: own.version, vacancies, ..Self::default() }
+    pub(crate) fn new(own: &OwnTopics) -> Self {
+        Self { linked_at: own.version, new: own.version, ..Self::default() }
     }
 
     /// Returns whether the topic that this version has added was sent.
     pub(crate) fn has_sent(&self, added: u64) -> bool {
         added <= if added <= self.linked_at { self.old } else { self.new }
-    }
-
-    /// Returns whether the peer has no room for some topics.
-    pub(crate) fn leaves_out(&self, own: &OwnTopics) -> bool {
-        self.vacancies == 0
-            && self.changed.is_empty()
-            && own.oldest(self.old, self.linked_at).or(own.oldest(self.new, u64::MAX)).is_some()
     }
 
     pub(crate) fn note_change(&mut self, topic: &Topic, added: u64) {
@@ -210,24 +201,20 @@ impl Announcer {
         if let Some(topic) = self.changed.pop_first() {
             // A topic that was added again is sent in its turn.
             let kept = own.by_name.get(&topic).filter(|it| self.has_sent(it.added));
-            self.vacancies += usize::from(kept.is_none());
             return Some((topic, kept.map(|it| own.describe(it))));
         }
-        let has_room = self.vacancies > 0;
-        let topic =
-            if let Some((added, topic)) = own.oldest(self.new, u64::MAX).filter(|_| has_room) {
-                self.new = added;
-                self.sent.version = self.sent.version.max(added);
-                topic
-            } else {
-                self.sent.version = own.version;
-                let oldest = own.oldest(self.old, self.linked_at).filter(|_| has_room);
-                self.sent.is_complete |= oldest.is_none();
-                let (added, topic) = oldest.filter(|_| with_old)?;
-                self.old = added;
-                topic
-            };
-        self.vacancies -= 1;
+        let topic = if let Some((added, topic)) = own.oldest(self.new, u64::MAX) {
+            self.new = added;
+            self.sent.version = self.sent.version.max(added);
+            topic
+        } else {
+            self.sent.version = own.version;
+            let oldest = own.oldest(self.old, self.linked_at);
+            self.sent.is_complete |= oldest.is_none();
+            let (added, topic) = oldest.filter(|_| with_old)?;
+            self.old = added;
+            topic
+        };
         Some((topic.clone(), Some(own.describe(&own.by_name[topic]))))
     }
 

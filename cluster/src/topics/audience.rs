@@ -40,8 +40,6 @@ struct Remote {
     /// Entries of earlier links than this one are outdated.
     valid_from: u64,
     expires: Option<Instant>,
-    /// True if the peer reports which subscribers make publishers wait. Early releases do not.
-    reports_pace: bool,
     entries: usize,
     /// The topics on which the peer may not know of a gap.
     owed: BTreeSet<Topic>,
@@ -51,30 +49,20 @@ struct Entry {
     node: NodeName,
     /// The last link over which the subscription was announced.
     link: u64,
-    is_subscribed: bool,
     waits: bool,
-    schema: Option<u32>,
-    /// `None` before protocol version 4.
-    tally: Option<Tally>,
+    schema: u32,
+    tally: Tally,
     /// The number of publications for the subscription, whether they were sent or not.
     addressed: u64,
     /// The number of those that were not sent over this link, and are not reported yet.
     skipped: u64,
 }
 
-/// A change of a peer's subscription. Before protocol version 4, it arrives in three parts.
-pub(crate) enum Update {
-    Whole(Option<Subscribed>),
-    Subscribes(bool),
-    Schema(Option<u32>),
-    Waits(bool),
-}
-
 /// The counts that a publication or a notice carries to one node.
 #[derive(Clone, Copy)]
 pub(crate) struct Counts {
     link: u64,
-    pub(crate) tally: Option<Tally>,
+    pub(crate) tally: Tally,
     pub(crate) skipped: u64,
 }
 
@@ -90,7 +78,6 @@ impl Audience {
         let peer = self.peers.entry(node.clone()).or_default();
         peer.link = Some(self.links);
         peer.expires = None;
-        peer.reports_pace = false;
     }
 
     pub(crate) fn link_down(&mut self, node: &NodeName, is_lost: bool, now: Instant) {
@@ -110,17 +97,12 @@ impl Audience {
         }
     }
 
-    pub(crate) fn note_reports_pace(&mut self, node: &NodeName) {
-        if let Some(peer) = self.peers.get_mut(node) {
-            peer.reports_pace = true;
-        }
-    }
-
+    /// Applies a change that a peer has announced. `None` ends its subscription.
     pub(crate) fn update(
         &mut self,
         node: &NodeName,
         topic: &Topic,
-        update: Update,
+        subscribed: Option<Subscribed>,
     ) -> Result<(), ReplicaError> {
         let Some(peer) = self.peers.get_mut(node) else { return Ok(()) };
         let Some(link) = peer.link else { return Ok(()) };
@@ -128,52 +110,37 @@ impl Audience {
             return Err(ReplicaError::Full { entries_max: ENTRIES_MAX });
         }
         let entries = self.topics.entry(topic.clone()).or_insert_with(|| Vec::with_capacity(1));
-        let position =
-            entries.binary_search_by(|it| it.node.cmp(node)).unwrap_or_else(|position| {
-                entries.insert(position, Entry::new(node, link));
-                peer.entries += 1;
-                position
-            });
-        let entry = &mut entries[position];
-        if entry.link < peer.valid_from {
-            *entry = Entry::new(node, link);
-        }
-        match update {
-            Update::Subscribes(is_subscribed) => entry.is_subscribed = is_subscribed,
-            Update::Schema(schema) => entry.schema = schema,
-            Update::Waits(waits) => entry.waits = waits,
-            Update::Whole(None) => *entry = Entry::new(node, link),
-            Update::Whole(Some(Subscribed { token, schema, waits })) => {
-                match entry.tally.as_mut().filter(|tally| tally.subscription == token) {
-                    Some(_) if entry.link == link => {}
-                    Some(tally) => {
-                        tally.base = entry.addressed;
-                        entry.link = link;
-                        entry.skipped = 0;
-                        peer.owed.extend((entry.addressed > 0).then(|| topic.clone()));
-                    }
-                    None => {
-                        self.series = self.series.wrapping_add(1);
-                        let tally = Some(Tally {
-                            subscription: token,
-                            series: self.series,
-                            base: 0,
-                            is_hurried: false,
-                        });
-                        *entry = Entry { tally, is_subscribed: true, ..Entry::new(node, link) };
-                    }
-                }
-                entry.schema = Some(schema);
-                entry.waits = waits;
+        let found = entries.binary_search_by(|it| it.node.cmp(node));
+        let Some(subscribed) = subscribed else {
+            if let Ok(position) = found {
+                entries.remove(position);
+                peer.forget(topic);
             }
-        }
-        if !entry.is_subscribed && !entry.waits && entry.schema.is_none() {
-            entries.remove(position);
-            peer.forget(topic);
             if entries.is_empty() {
                 self.topics.remove(topic);
             }
+            return Ok(());
+        };
+        let mut new_entry = || {
+            self.series = self.series.wrapping_add(1);
+            Entry::new(node, link, self.series, subscribed)
+        };
+        let position = found.unwrap_or_else(|position| {
+            entries.insert(position, new_entry());
+            peer.entries += 1;
+            position
+        });
+        let entry = &mut entries[position];
+        if entry.link < peer.valid_from || entry.tally.subscription != subscribed.token {
+            *entry = new_entry();
+        } else if entry.link != link {
+            entry.tally.base = entry.addressed;
+            entry.link = link;
+            entry.skipped = 0;
+            peer.owed.extend((entry.addressed > 0).then(|| topic.clone()));
         }
+        entry.schema = subscribed.schema;
+        entry.waits = subscribed.waits;
         Ok(())
     }
 
@@ -185,7 +152,7 @@ impl Audience {
     ) -> impl Iterator<Item = &NodeName> {
         let entries = self.topics.get(topic).into_iter().flatten();
         let current = entries.filter(|it| it.is_current(&self.peers[&it.node]));
-        current.filter(move |it| schema.is_none_or(|schema| it.takes(schema))).map(|it| &it.node)
+        current.filter(move |it| schema.is_none_or(|schema| it.schema == schema)).map(|it| &it.node)
     }
 
     /// Returns the topics that have entries, in order.
@@ -193,11 +160,11 @@ impl Audience {
         self.topics.range::<Topic, _>((from, Bound::Unbounded)).map(|(topic, _)| topic)
     }
 
-    /// Returns whether a node's subscribers make publishers wait, or `None` if it does not report that.
-    pub(crate) fn pace(&self, node: &NodeName, topic: &Topic) -> Option<Pace> {
+    /// Returns whether a node's subscribers make publishers wait.
+    pub(crate) fn pace(&self, node: &NodeName, topic: &Topic) -> Pace {
         let waits =
             self.topics.get(topic).into_iter().flatten().any(|it| it.node == *node && it.waits);
-        self.peers.get(node)?.reports_pace.then_some(if waits { Pace::Waits } else { Pace::Drops })
+        if waits { Pace::Waits } else { Pace::Drops }
     }
 
     /// Counts a publication for each subscription. Calls `visit` for each linked node, without counts
@@ -214,7 +181,7 @@ impl Audience {
             else {
                 continue;
             };
-            let counts = entry.takes(schema).then(|| entry.take_counts());
+            let counts = (entry.schema == schema).then(|| entry.take_counts());
             if counts.is_none() {
                 entry.skip(1, topic, peer);
             }
@@ -238,8 +205,7 @@ impl Audience {
         let peer = self.peers.get_mut(node)?;
         let topic = peer.owed.pop_first()?;
         let mut entries = self.topics.get_mut(&topic).into_iter().flatten();
-        let counts =
-            entries.find(|it| it.is_current(peer) && it.tally.is_some()).map(Entry::take_counts);
+        let counts = entries.find(|it| it.is_current(peer)).map(Entry::take_counts);
         Some((topic, counts))
     }
 
@@ -284,25 +250,14 @@ impl Remote {
 }
 
 impl Entry {
-    fn new(node: &NodeName, link: u64) -> Self {
-        Self {
-            node: node.clone(),
-            link,
-            is_subscribed: false,
-            waits: false,
-            schema: None,
-            tally: None,
-            addressed: 0,
-            skipped: 0,
-        }
+    fn new(node: &NodeName, link: u64, series: u32, subscribed: Subscribed) -> Self {
+        let Subscribed { token, schema, waits } = subscribed;
+        let tally = Tally { subscription: token, series, base: 0, is_hurried: false };
+        Self { node: node.clone(), link, waits, schema, tally, addressed: 0, skipped: 0 }
     }
 
     fn is_current(&self, peer: &Remote) -> bool {
-        self.is_subscribed && peer.link == Some(self.link)
-    }
-
-    fn takes(&self, schema: u32) -> bool {
-        self.schema.is_none_or(|expected| expected == schema)
+        peer.link == Some(self.link)
     }
 
     fn take_counts(&mut self) -> Counts {
@@ -311,7 +266,7 @@ impl Entry {
 
     fn skip(&mut self, count: u64, topic: &Topic, peer: &mut Remote) {
         self.skipped += count;
-        peer.owed.extend(self.tally.map(|_| topic.clone()));
+        peer.owed.insert(topic.clone());
     }
 }
 
@@ -322,7 +277,7 @@ mod tests {
     fn announce(audience: &mut Audience, node: &NodeName, topics: u32) {
         audience.link_up(node);
         for token in 0..topics {
-            let update = Update::Whole(Some(Subscribed { token, schema: 1, waits: false }));
+            let update = Some(Subscribed { token, schema: 1, waits: false });
             audience.update(node, &Topic::new(token.to_string()).unwrap(), update).unwrap();
         }
         audience.complete(node);

@@ -1,9 +1,8 @@
 //! Detection of publications that were lost with a link, or skipped by their publisher.
 
-use std::ops::Range;
 use std::sync::Arc;
 
-use crate::lane::{Place, Tally};
+use crate::lane::Place;
 
 /// Counts the publications to one topic that never arrived from other nodes.
 #[derive(Debug, Default)]
@@ -20,12 +19,7 @@ pub(crate) struct Gaps {
 #[derive(Debug)]
 struct Latest {
     place: Place,
-    /// The publisher's name as received, which identifies the link: see [`Publication::from`].
-    ///
-    /// [`Publication::from`]: crate::lane::Publication::from
-    link: Arc<str>,
-    /// The numbers that were missing when the first publication arrived over this link.
-    missing: Range<u64>,
+    publisher: Arc<str>,
     /// The number of publications in the series of the tally that have arrived, or count as missed.
     accounted: u64,
     heard_at: u64,
@@ -37,20 +31,10 @@ const PUBLISHERS_MAX: usize = 1024;
 impl Gaps {
     /// Records a publication or a notice. Returns the number of publications before it that are missing.
     pub(super) fn received(&mut self, from: &Arc<str>, place: Place) -> u64 {
-        if place.tally.is_some_and(|it| Some(it.subscription) != self.subscription) {
+        if Some(place.tally.subscription) != self.subscription {
             return 0;
         }
-        let latest = self.publisher(from, place);
-        let count = match place.tally {
-            Some(tally) => latest.gap_by_tally(place, tally),
-            None if latest.place.series == place.series
-                && latest.missing.contains(&place.number) =>
-            {
-                self.missed = self.missed.saturating_sub(1);
-                0
-            }
-            None => latest.gap_by_number(from, place),
-        };
+        let count = self.publisher(from, place).gap_before(place);
         self.missed = self.missed.saturating_add(count);
         count
     }
@@ -58,17 +42,17 @@ impl Gaps {
     /// Returns the last position of a publisher, which is `place` for a new one.
     fn publisher(&mut self, from: &Arc<str>, place: Place) -> &mut Latest {
         self.clock += 1;
-        let found = self.latest.binary_search_by(|it| it.link.cmp(from));
+        let found = self.latest.binary_search_by(|it| it.publisher.cmp(from));
         let position = found.unwrap_or_else(|_| {
             if self.latest.len() == PUBLISHERS_MAX {
                 let oldest = self.latest.iter().map(|it| it.heard_at).min();
                 self.latest.retain(|it| Some(it.heard_at) != oldest);
             }
-            let position = self.latest.partition_point(|it| it.link < *from);
+            let position = self.latest.partition_point(|it| it.publisher < *from);
             self.latest.reserve_exact(1);
             self.latest.insert(
                 position,
-                Latest { place, link: from.clone(), missing: 0..0, accounted: 0, heard_at: 0 },
+                Latest { place, publisher: from.clone(), accounted: 0, heard_at: 0 },
             );
             position
         });
@@ -98,116 +82,102 @@ impl Gaps {
 impl Latest {
     /// Returns the gap by the publisher's count: all that it had addressed to this node before the
     /// current link has arrived by now, or never will.
-    fn gap_by_tally(&mut self, place: Place, tally: Tally) -> u64 {
-        let is_same_handle = self.place.series == place.series;
+    fn gap_before(&mut self, place: Place) -> u64 {
+        let tally = place.tally;
         let mut by_number = 0;
-        match self.place.tally.filter(|before| before.series == tally.series) {
-            // A late publication of an earlier link counts as missed already.
-            Some(before) if tally.base < before.base => return 0,
-            Some(_) => {}
+        if tally.series != self.place.tally.series {
             // The publisher has forgotten this node, but its numbers may go on.
-            None => {
-                self.accounted = 0;
-                if is_same_handle {
-                    by_number = place.number.saturating_sub(self.place.number).saturating_sub(1);
-                }
+            self.accounted = 0;
+            if self.place.series == place.series {
+                by_number = place.number.saturating_sub(self.place.number).saturating_sub(1);
             }
+        } else if tally.base < self.place.tally.base {
+            // A late publication of an earlier link counts as missed already.
+            return 0;
         }
         let gap = tally.base.saturating_sub(self.accounted).saturating_add(place.skipped);
         self.accounted =
             self.accounted.saturating_add(gap).saturating_add((!place.is_notice()).into());
         self.place = if place.is_notice() {
-            Place {
-                number: self.place.number.saturating_add(gap),
-                tally: Some(tally),
-                ..self.place
-            }
+            Place { number: self.place.number.saturating_add(gap), tally, ..self.place }
         } else {
             place
         };
         gap.max(by_number)
-    }
-
-    /// Returns the gap before a publication of protocol version 3 or earlier.
-    ///
-    /// A link that is up loses nothing, so only the publisher's report of skipped publications counts
-    /// there. The numbers may also have a gap because two tasks published at the same time. Between
-    /// two links the numbers count, and their gap includes the skipped publications.
-    fn gap_by_number(&mut self, from: &Arc<str>, place: Place) -> u64 {
-        let before = self.place;
-        if before.series != place.series {
-            *self = Self { place, link: from.clone(), missing: 0..0, ..*self };
-        } else if place.number > before.number {
-            self.place = place;
-            if !Arc::ptr_eq(&self.link, from) {
-                self.link = from.clone();
-                self.missing = before.number + 1..place.number;
-                return place.number - before.number - 1;
-            }
-        }
-        place.skipped
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lane::Tally;
 
-    fn place(series: u32, number: u64) -> Place {
-        Place { series, number, skipped: 0, tally: None }
+    fn subscribed() -> Gaps {
+        let mut gaps = Gaps::default();
+        gaps.subscribed(1);
+        gaps
+    }
+
+    /// Returns the place of a publication over a link that came up after `base` publications.
+    fn place(base: u64, number: u64) -> Place {
+        let tally = Tally { subscription: 1, series: 1, base, is_hurried: false };
+        Place { series: 1, number, skipped: 0, tally }
     }
 
     #[test]
     fn a_gap_between_two_links_counts_once_for_each_publisher() {
-        let mut gaps = Gaps::default();
-        let [a, b, a_again]: [Arc<str>; 3] = ["a", "b", "a"].map(Into::into);
-        let missing = [(&a, 5), (&a, 6), (&b, 1), (&a_again, 10), (&a_again, 11), (&b, 2)]
-            .map(|(from, number)| gaps.received(from, place(1, number)));
+        let mut gaps = subscribed();
+        let missing =
+            [("a", 0, 1), ("a", 0, 2), ("b", 0, 1), ("a", 5, 6), ("a", 5, 7), ("b", 0, 2)]
+                .map(|(from, base, number)| gaps.received(&from.into(), place(base, number)));
         assert_eq!((missing, gaps.missed()), ([0, 0, 0, 3, 0, 0], 3));
     }
 
     #[test]
     fn skipped_publications_count_once_within_a_link_and_between_links() {
-        let mut gaps = Gaps::default();
-        let [link, next]: [Arc<str>; 2] = ["a", "a"].map(Into::into);
-        let missing = [(&link, 3, 2), (&link, 8, 0), (&link, 7, 3), (&next, 20, 5), (&next, 22, 1)]
-            .map(|(from, number, skipped)| {
-                gaps.received(from, Place { series: 1, number, skipped, tally: None })
-            });
+        let mut gaps = subscribed();
+        let missing = [(0, 3, 2), (0, 8, 0), (0, 7, 3), (14, 20, 5), (14, 22, 1)].map(
+            |(base, number, skipped)| {
+                gaps.received(&"a".into(), Place { skipped, ..place(base, number) })
+            },
+        );
         assert_eq!((missing, gaps.missed()), ([2, 0, 3, 11, 1], 17));
     }
 
     #[test]
-    fn a_new_series_or_a_reset_leaves_no_gap() {
-        let mut gaps = Gaps::default();
+    fn a_new_series_or_a_new_subscription_leaves_no_gap() {
+        let mut gaps = subscribed();
         for (series, number) in [(1, 5), (2, 50), (1, 9)] {
-            gaps.received(&"a".into(), place(series, number));
+            gaps.received(&"a".into(), Place { series, ..place(0, number) });
         }
-        gaps.subscribed(1);
-        gaps.received(&"a".into(), place(1, 99));
+        gaps.subscribed(2);
+        gaps.received(&"a".into(), place(98, 99));
         assert_eq!(gaps.missed(), 0);
     }
 
     #[test]
+    fn when_a_publisher_counts_anew_its_numbers_show_the_gap() {
+        let mut gaps = subscribed();
+        gaps.received(&"a".into(), place(0, 1));
+        let mut next = place(0, 5);
+        next.tally.series = 2;
+        assert_eq!(gaps.received(&"a".into(), next), 3);
+    }
+
+    #[test]
     fn a_publication_that_arrives_out_of_order_is_not_missing() {
-        let mut gaps = Gaps::default();
-        let link = "a".into();
-        for number in [1, 3, 2, 7, 4] {
-            assert_eq!(gaps.received(&link, place(1, number)), 0, "{number}");
-        }
-        // The first two publications over the next link may also arrive in the wrong order.
-        let next = "a".into();
-        assert_eq!(gaps.received(&next, place(1, 10)), 2);
-        assert_eq!(gaps.received(&next, place(1, 9)), 0);
-        assert_eq!(gaps.missed(), 1);
+        let mut gaps = subscribed();
+        let missing = [(0, 1), (0, 3), (0, 2), (4, 6), (4, 5)]
+            .map(|(base, number)| gaps.received(&"a".into(), place(base, number)));
+        assert_eq!(missing, [0, 0, 0, 1, 0]);
     }
 
     #[test]
     fn the_number_of_remembered_publishers_is_limited() {
-        let mut gaps = Gaps::default();
+        let mut gaps = subscribed();
         for publisher in 0..3 * PUBLISHERS_MAX {
-            gaps.received(&publisher.to_string().into(), place(1, u64::MAX));
+            gaps.received(&publisher.to_string().into(), place(0, u64::MAX));
         }
-        assert!(gaps.latest.len() <= PUBLISHERS_MAX);
+        assert_eq!(gaps.latest.len(), PUBLISHERS_MAX);
     }
 }

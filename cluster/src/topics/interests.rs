@@ -15,14 +15,14 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use umbel_actors::__private::topic::LossCount;
-use umbel_protocol::{Control, InterestView, NodeId, NodeName, ReplicaError, Topic, TopicView};
+use umbel_protocol::{InterestView, NodeId, NodeName, ReplicaError, Topic, TopicView};
 
 use self::link::Link;
 pub(super) use self::link::Route;
+use super::Pace;
 use super::announcer::{Announcement, OwnTopics};
-use super::audience::{Audience, Counts, Update};
-use super::{Pace, legacy};
-use crate::lane::{ControlMessage, ControlSender};
+use super::audience::{Audience, Counts};
+use crate::lane::ControlSender;
 use crate::peer::Peer;
 
 /// The number of topics or waiting tasks that are visited under the lock at once.
@@ -108,15 +108,12 @@ impl Interests {
         }
     }
 
-    pub(crate) fn link_up(&self, me: &NodeId, peer: Arc<Peer>, control: ControlSender) {
+    pub(crate) fn link_up(&self, peer: Arc<Peer>, control: ControlSender) {
         let Some(lane) = peer.data_lane() else { return };
         let State { own, audience, links, .. } = &mut *self.state.lock();
         let name = peer.id.name.clone();
         audience.link_up(&name);
-        if !control.takes_announcements() {
-            audience.complete(&name);
-        }
-        let link = Link::open(me, Route { peer, lane }, control, own);
+        let link = Link::open(Route { peer, lane }, control, own);
         links.insert(name, link);
         self.chores.notify_one();
     }
@@ -151,27 +148,20 @@ impl Interests {
     pub(crate) fn received(
         &self,
         from: &NodeId,
-        message: ControlMessage,
+        announcement: Announcement,
     ) -> Result<(), ReplicaError> {
-        let reports_pace = matches!(message, ControlMessage::Waiting(_));
-        let completes =
-            matches!(message, ControlMessage::Subscriptions(Announcement { completes: true, .. }));
-        let updates = updates(from, message)?;
         let mut state = self.state.lock();
         if !state.is_linked(from) {
             return Ok(());
         }
-        for (topic, update) in updates {
-            state.audience.update(&from.name, &topic, update)?;
+        for (topic, subscribed) in announcement.changes {
+            state.audience.update(&from.name, &topic, subscribed)?;
             for (_, changed) in state.until_subscribed.range((topic.clone(), 0)..(topic, u64::MAX))
             {
                 changed.notify_one();
             }
         }
-        if reports_pace {
-            state.audience.note_reports_pace(&from.name);
-        }
-        if completes {
+        if announcement.completes {
             state.audience.complete(&from.name);
         }
         self.chores.notify_one();
@@ -215,7 +205,7 @@ impl Interests {
         self.state.lock().own.by_name.get(topic).is_some_and(|it| it.subscribers > 0)
     }
 
-    pub(super) fn pace(&self, node: &NodeName, topic: &Topic) -> Option<Pace> {
+    pub(super) fn pace(&self, node: &NodeName, topic: &Topic) -> Pace {
         self.state.lock().audience.pace(node, topic)
     }
 
@@ -252,25 +242,5 @@ impl State {
             .map(|it| self.links[it].route.peer.id.clone())
             .collect();
         TopicView { topic, subscribers_here, interested }
-    }
-}
-
-/// Returns the changes of a peer's subscriptions in a message of any protocol version.
-pub(crate) fn updates(
-    from: &NodeId,
-    message: ControlMessage,
-) -> Result<Vec<(Topic, Update)>, ReplicaError> {
-    match message {
-        ControlMessage::Subscriptions(Announcement { changes, .. }) => {
-            Ok(changes.into_iter().map(|(topic, it)| (topic, Update::Whole(it))).collect())
-        }
-        ControlMessage::Core(Control::Interest(message)) => {
-            legacy::updates(from, message, |it| Update::Subscribes(it.is_some()))
-        }
-        ControlMessage::Waiting(message) => {
-            legacy::updates(from, message, |it| Update::Waits(it.is_some()))
-        }
-        ControlMessage::Schemas(message) => legacy::updates(from, message, Update::Schema),
-        _ => Ok(Vec::new()),
     }
 }

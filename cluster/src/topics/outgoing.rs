@@ -20,9 +20,16 @@ pub(super) struct Outgoing<'a> {
     pub(super) context: &'a NodeContext,
     pub(super) topic: &'a TopicName,
     pub(super) schema: u32,
-    pub(super) place: Place,
+    pub(super) position: Position,
     pub(super) payload: Arc<Vec<u8>>,
     pub(super) is_hurried: bool,
+}
+
+/// The part of a [`Place`] that is the same for all receivers.
+#[derive(Clone, Copy)]
+pub(super) struct Position {
+    pub(super) series: u32,
+    pub(super) number: u64,
 }
 
 /// A publication for one node. If it is dropped before it was sent, it counts as skipped.
@@ -48,10 +55,10 @@ impl<'a> Parcel<'a> {
 
     /// Sends the publication if the node has room for it.
     pub(super) fn try_send(&mut self) -> Result<(), RouteError> {
-        let Outgoing { topic, schema, place, payload, .. } = self.publication;
-        let tally =
-            self.counts.tally.map(|it| Tally { is_hurried: self.publication.is_hurried, ..it });
-        let place = Place { skipped: self.counts.skipped, tally, ..*place };
+        let Outgoing { topic, schema, payload, .. } = self.publication;
+        let Position { series, number } = self.publication.position;
+        let tally = Tally { is_hurried: self.publication.is_hurried, ..self.counts.tally };
+        let place = Place { series, number, skipped: self.counts.skipped, tally };
         self.record(self.route.lane.try_publish(topic.as_str(), *schema, place, payload))
     }
 
@@ -105,11 +112,7 @@ impl<'a> Parcel<'a> {
         let Outgoing { context, topic, .. } = self.publication;
         let stall = self.route.peer.stalls.lock().observe(obstacle, Instant::now());
         let patience = Patience::new(context.config.peers.ping_interval);
-        // A node of an earlier release has no known pace, and its subscribers would not see a gap.
-        context
-            .interests
-            .pace(&self.route.peer.id.name, topic)
-            .is_some_and(|pace| stall.exceeds(patience, pace))
+        stall.exceeds(patience, context.interests.pace(&self.route.peer.id.name, topic))
     }
 
     fn record(&mut self, sent: Result<(), RouteError>) -> Result<(), RouteError> {

@@ -17,8 +17,9 @@ use umbel_actors::{RemoteMessage, Topic};
 
 use super::gaps::Gaps;
 use super::losses::Loss;
+use super::outgoing::Position;
 use crate::context::NodeContext;
-use crate::lane::{LaneHost, Place, Publication};
+use crate::lane::{LaneHost, Publication};
 
 /// Maximum wait for a full subscriber if the publisher cannot wait. The credit that is held meanwhile
 /// would otherwise cost the other subscribers messages.
@@ -125,9 +126,9 @@ impl<T: RemoteMessage + Clone> TypedSink<T> {
     }
 
     /// Returns the position of the next publication.
-    pub(super) fn next_position(&self) -> Place {
+    pub(super) fn next_position(&self) -> Position {
         let number = self.published.fetch_add(1, Ordering::Relaxed) + 1;
-        Place { series: self.series, number, skipped: 0, tally: None }
+        Position { series: self.series, number }
     }
 }
 
@@ -178,8 +179,7 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
                 let may_be_held = Arc::strong_count(&self.waiting) > 1;
                 let charge =
                     if may_be_held { self.context.held_credit.track(from, charge) } else { charge };
-                let is_hurried =
-                    publication.place.and_then(|it| it.tally).is_some_and(|it| it.is_hurried);
+                let is_hurried = publication.place.is_some_and(|it| it.tally.is_hurried);
                 let deadline = if is_hurried { HURRIED_WAIT } else { Duration::MAX };
                 if let Some(delivery) = self.here.receive(message, charge, deadline) {
                     self.context.backlogs.add(delivery);

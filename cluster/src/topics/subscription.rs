@@ -61,8 +61,7 @@ impl InterestGuard {
     }
 
     async fn wait_until_known(&self, deadline: Duration) -> bool {
-        tokio::time::timeout(deadline, self.context.interests.until_known(&self.topic)).await
-            == Ok(true)
+        tokio::time::timeout(deadline, self.context.interests.until_known()).await.is_ok()
     }
 }
 
@@ -106,7 +105,7 @@ impl<T> ClusterSubscription<T> {
     /// subscribed, because their link was down or failed, or had no room for them.
     ///
     /// They are counted as soon as the link works again. Messages that this node cannot decode count,
-    /// too. A publisher of an earlier release reveals a gap only by its next message.
+    /// too.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.interest.missed()
@@ -120,8 +119,7 @@ impl<T> ClusterSubscription<T> {
     }
 
     /// Waits until every node that is linked now knows this subscription. Messages that those nodes
-    /// publish afterwards are delivered. Returns `false` if `deadline` expires first, or if a node of
-    /// an earlier release has no room for the topic.
+    /// publish afterwards are delivered. Returns `false` if `deadline` expires first.
     ///
     /// Call this before you ask another node to publish something.
     pub async fn wait_until_known(&self, deadline: Duration) -> bool {
@@ -155,7 +153,7 @@ impl ClusterForwarding {
     /// subscribed, because their link was down or failed, or had no room for them.
     ///
     /// They are counted as soon as the link works again. Messages that this node cannot decode count,
-    /// too. A publisher of an earlier release reveals a gap only by its next message.
+    /// too.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.interest.missed()
@@ -169,8 +167,7 @@ impl ClusterForwarding {
     }
 
     /// Waits until every node that is linked now knows this subscription. Messages that those nodes
-    /// publish afterwards are delivered. Returns `false` if `deadline` expires first, or if a node of
-    /// an earlier release has no room for the topic.
+    /// publish afterwards are delivered. Returns `false` if `deadline` expires first.
     ///
     /// Call this before you ask another node to publish something.
     pub async fn wait_until_known(&self, deadline: Duration) -> bool {

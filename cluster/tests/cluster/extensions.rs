@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use umbel_cluster::{
-    ExtendError, Extension, ExtensionHandle, MemoryNetwork, Node, NodeConfig, PacketError,
-};
+use umbel_cluster::{ExtendError, Extension, ExtensionHandle, MemoryNetwork, Node, PacketError};
 use umbel_protocol::{Identity, NodeId};
 
 const LONG: Duration = Duration::from_secs(60);
@@ -43,10 +41,10 @@ impl Extension for Recorder {
     }
 }
 
-async fn start(network: &MemoryNetwork, name: &str, seed: &str, config: NodeConfig) -> Node {
+async fn start(network: &MemoryNetwork, name: &str, seed: &str) -> Node {
     let identity = Identity::new("shop".parse().unwrap(), name.parse().unwrap());
     let builder = crate::builder().transport(network.transport(identity)).listen(name);
-    builder.join([seed]).config(config).start().await.unwrap()
+    builder.join([seed]).start().await.unwrap()
 }
 
 async fn extend(node: &Node, name: &'static str) -> (ExtensionHandle, UnboundedReceiver<Event>) {
@@ -57,8 +55,8 @@ async fn extend(node: &Node, name: &'static str) -> (ExtensionHandle, UnboundedR
 /// Returns two nodes that will be linked.
 async fn pair() -> (MemoryNetwork, Node, Node) {
     let network = MemoryNetwork::new();
-    let a = start(&network, "a", "b", NodeConfig::default()).await;
-    let b = start(&network, "b", "a", NodeConfig::default()).await;
+    let a = start(&network, "a", "b").await;
+    let b = start(&network, "b", "a").await;
     (network, a, b)
 }
 
@@ -95,24 +93,6 @@ async fn an_extension_that_is_added_late_learns_of_earlier_peers_and_of_each_new
     b.system().shutdown(Duration::ZERO).await;
     assert_eq!(at_a.recv().await, Some(Event::Down(b.id())));
     assert_eq!(to_b.send(&b.id(), vec![1]), Err(PacketError::NotLinked));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_peer_with_protocol_version_1_is_never_reported_and_receives_no_packets() {
-    let network = MemoryNetwork::new();
-    let a = start(&network, "a", "b", NodeConfig::default()).await;
-    let (to_old, mut at_a) = extend(&a, "votes").await;
-    let old = NodeConfig { protocol_max: 1, ..NodeConfig::default() };
-    let old = start(&network, "b", "a", old).await;
-    let (_, mut at_old) = extend(&old, "votes").await;
-    assert!(a.wait_for_peers(1, LONG).await && old.wait_for_peers(1, LONG).await);
-    assert_eq!(to_old.send(&old.id(), vec![1]), Err(PacketError::TooOld));
-    let new = start(&network, "c", "a", NodeConfig::default()).await;
-    assert_eq!(at_a.recv().await, Some(Event::Up(new.id())));
-    old.system().shutdown(Duration::ZERO).await;
-    new.system().shutdown(Duration::ZERO).await;
-    assert_eq!(at_a.recv().await, Some(Event::Down(new.id())));
-    assert_eq!(at_old.recv().await, None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use umbel_actors::simple::{Actor, ActorResult, Context, Pool};
 use umbel_actors::{Address, AskError, Exit, Message, Reply, TellError};
 use umbel_cluster::{
-    Connection, HealthCheck, Identity, Listener, MemoryNetwork, MemoryTransport, Node, NodeConfig,
-    Offer, Query, Transport, TransportError,
+    Connection, HealthCheck, Identity, Listener, MemoryNetwork, MemoryTransport, Node, Offer,
+    Query, Transport, TransportError,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -113,13 +113,9 @@ impl Transport for Cuttable {
 
 impl Network {
     async fn node(&self, name: &str) -> Node {
-        self.node_with(name, NodeConfig::default()).await
-    }
-
-    async fn node_with(&self, name: &str, config: NodeConfig) -> Node {
         let identity = Identity::new("house".parse().unwrap(), name.parse().unwrap());
         let transport = Cuttable(self.0.transport(identity), self.1.clone());
-        let builder = Node::builder().config(config).transport(transport).listen(name);
+        let builder = Node::builder().transport(transport).listen(name);
         builder.join((name != "a").then_some("a")).start().await.unwrap()
     }
 
@@ -291,9 +287,9 @@ async fn in_turn(test: impl Future<Output = ()> + Send + 'static) {
 
 /// Returns the nodes `a` and `b`, and an address of `b` that leads to an actor on `a` that has ended.
 /// Its successor is registered only after `a` has refused a message.
-async fn just_replaced(config: NodeConfig) -> (Node, Node, Address<Job>, Clerk) {
+async fn just_replaced() -> (Node, Node, Address<Job>, Clerk) {
     let network = Network::default();
-    let (a, b) = (network.node_with("a", config).await, network.node("b").await);
+    let (a, b) = (network.node("a").await, network.node("b").await);
     let old = a.system().start(Clerk::new("old")).await.unwrap();
     let (new, mut letters) = (Clerk::new("new"), a.system().dead_letters());
     let address = a.system().start(new.clone()).await.unwrap();
@@ -314,11 +310,11 @@ async fn just_replaced(config: NodeConfig) -> (Node, Node, Address<Job>, Clerk) 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_another_node_refuses_goes_to_the_next_actor_once() {
     in_turn(async {
-        let (_a, _b, clerk, new) = just_replaced(NodeConfig::default()).await;
+        let (_a, _b, clerk, new) = just_replaced().await;
         assert_eq!(clerk.ask(|reply| Job::Do(1, reply)).await.unwrap(), "new");
         assert_eq!(new.done(), [1]);
 
-        let (_a, _b, clerk, _) = just_replaced(NodeConfig::default()).await;
+        let (_a, _b, clerk, _) = just_replaced().await;
         let recipient = clerk.recipient(|job: Job| job);
         let large = recipient.ask(|reply| Job::Large("x".repeat(200_000), reply)).await;
         assert_eq!(large.unwrap(), "new");
@@ -330,7 +326,7 @@ async fn a_request_that_another_node_refuses_goes_to_the_next_actor_once() {
 async fn a_refused_request_with_a_second_reply_is_not_repeated_because_its_caller_knows_the_refusal()
  {
     in_turn(async {
-        let (_a, b, clerk, _) = just_replaced(NodeConfig::default()).await;
+        let (_a, b, clerk, _) = just_replaced().await;
         let (second, refused) = Reply::channel();
         let mut asked = Box::pin(clerk.ask(|reply| Job::Both(reply, second)));
         assert!((&mut asked).now_or_never().is_none());
@@ -340,18 +336,6 @@ async fn a_refused_request_with_a_second_reply_is_not_repeated_because_its_calle
         assert_eq!(refused.await, Err(AskError::NoSuchActor));
         assert_eq!(clerk.ask(|reply| Job::Do(1, reply)).await.unwrap(), "near");
         assert_eq!(near.done(), [1]);
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_request_that_a_node_with_protocol_version_2_refuses_is_not_repeated() {
-    in_turn(async {
-        let config = NodeConfig { protocol_max: 2, ..NodeConfig::default() };
-        let (_a, _b, clerk, new) = just_replaced(config).await;
-        assert_eq!(clerk.ask(|reply| Job::Do(1, reply)).await, Err(AskError::NoSuchActor));
-        assert_eq!(clerk.ask(|reply| Job::Do(2, reply)).await.unwrap(), "new");
-        assert_eq!(new.done(), [2]);
     })
     .await;
 }

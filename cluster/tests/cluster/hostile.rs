@@ -4,9 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use umbel_actors::codec::{self, Limits};
+use umbel_actors::codec;
 use umbel_actors::{Clock, WallClock};
 use umbel_cluster::{
     Authority, Connection, Credentials, IssueOptions, Node, NodeConfig, TcpTransport, Transport,
@@ -15,6 +14,8 @@ use umbel_protocol::{
     CodecId, Held, Hello, Incarnation, Lane, LinkId, NodeId, Refusal, VersionRange, Welcome,
 };
 use umbel_testkit::clock;
+
+use crate::greeting::{self, Answer, VERSIONS, greet};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -103,12 +104,6 @@ struct ManualClient {
     node: String,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-enum Answer {
-    Welcome(Welcome),
-    Refused(Refusal),
-}
-
 impl ManualClient {
     fn new(credentials: &Credentials, node: &Node) -> Self {
         Self { transport: TcpTransport::new(credentials), node: node.address().unwrap() }
@@ -120,24 +115,14 @@ impl ManualClient {
 
     async fn say(&self, hello: &Hello) -> (Connection, Answer) {
         let mut connection = self.dial().await;
-        let mut bytes = b"umbl\0\0\0\0".to_vec();
-        codec::encode(hello, &mut bytes, 4096).unwrap();
-        let length = (bytes.len() - 8) as u32;
-        bytes[4..8].copy_from_slice(&length.to_le_bytes());
-        connection.stream.write_all(&bytes).await.unwrap();
-        connection.stream.flush().await.unwrap();
-        let mut head = [0; 8];
-        connection.stream.read_exact(&mut head).await.unwrap();
-        let mut body = vec![0; u32::from_le_bytes(head[4..].try_into().unwrap()) as usize];
-        connection.stream.read_exact(&mut body).await.unwrap();
-        let answer = codec::decode(&body, Limits::default()).unwrap();
+        let answer = greet(&mut connection, hello).await;
         (connection, answer)
     }
 }
 
 fn hello(cluster: &str, name: &str) -> Hello {
     Hello {
-        protocol: VersionRange { min: 1, max: 1 },
+        protocol: VERSIONS,
         codec: CodecId(codec::CODEC_ID),
         cluster: cluster.parse().unwrap(),
         node: NodeId { name: name.parse().unwrap(), incarnation: Incarnation(1) },
@@ -189,7 +174,9 @@ async fn a_newer_node_links_with_the_highest_common_version() {
             node: id.clone(),
             ..hello("shop", "b")
         };
-        let (mut connection, answer) = later.say(&hello).await;
+        let mut connection = later.dial().await;
+        greeting::send(&mut connection, &hello).await;
+        let answer = greeting::receive(&mut connection).await;
         assert!(matches!(answer, Answer::Welcome(Welcome { protocol: 4, .. })), "{answer:?}");
         // The second part of the greeting, with one field that the node does not know.
         connection.stream.write_all(b"umbl\x05\0\0\0\x55\x03new").await.unwrap();
@@ -402,15 +389,7 @@ async fn silent_link() -> (Node, Vec<Connection>) {
     let mut lanes = Vec::new();
     for lane in [Lane::Control, Lane::Data] {
         let mut connection = silent.dial("a").await.unwrap();
-        let mut bytes = b"umbl\0\0\0\0".to_vec();
-        codec::encode(&Hello { lane, ..hello("shop", "b") }, &mut bytes, 4096).unwrap();
-        let length = (bytes.len() - 8) as u32;
-        bytes[4..8].copy_from_slice(&length.to_le_bytes());
-        connection.stream.write_all(&bytes).await.unwrap();
-        let mut head = [0; 8];
-        connection.stream.read_exact(&mut head).await.unwrap();
-        let mut body = vec![0; u32::from_le_bytes(head[4..].try_into().unwrap()) as usize];
-        connection.stream.read_exact(&mut body).await.unwrap();
+        greet(&mut connection, &Hello { lane, ..hello("shop", "b") }).await;
         lanes.push(connection);
     }
     assert!(node.wait_for_peers(1, 3 * SOON).await);
@@ -451,8 +430,8 @@ async fn stay_after_goodbye(interval: Duration) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_stays_silent_after_its_goodbye_is_closed_after_a_second() {
-    let interval = Duration::from_millis(1100);
+async fn a_peer_that_stays_silent_after_its_goodbye_is_closed_after_half_a_minute() {
+    let interval = Duration::from_millis(30_100);
     assert_eq!(stay_after_goodbye(interval).await, interval);
 }
 

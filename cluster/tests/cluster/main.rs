@@ -14,6 +14,7 @@ mod endings;
 mod extensions;
 mod floods;
 mod following;
+mod greeting;
 mod health;
 mod hostile;
 mod invalid_settings;
@@ -40,6 +41,7 @@ mod topics;
 mod traces;
 mod transport;
 mod valve;
+mod versions;
 mod watches;
 
 use umbel_actors::System;

@@ -10,14 +10,13 @@ use futures_util::future::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use umbel_actors::System;
-use umbel_actors::codec::{self, Limits};
+use umbel_actors::codec;
 use umbel_cluster::{
     MemoryNetwork, MemoryTransport, Node, Ride, Rider, RiderError, StartError, Transport,
 };
-use umbel_protocol::{
-    CodecId, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Refusal, VersionRange,
-    Welcome,
-};
+use umbel_protocol::{CodecId, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Refusal};
+
+use crate::greeting::{Answer, VERSIONS, greet};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -232,30 +231,16 @@ async fn when_a_rider_fails_to_start_the_node_reports_the_error_and_stops() {
     node().listen("a").start().await.unwrap();
 }
 
-#[derive(Debug, serde::Serialize, serde::Deserialize)]
-enum Answer {
-    Welcome(Welcome),
-    Refused(Refusal),
-}
-
 /// Sends a hello to node `a` from node `b`, without using a `Node`.
 async fn say(b: &MemoryTransport, hello: &Hello) -> (umbel_cluster::Connection, Answer) {
     let mut connection = b.dial("a").await.unwrap();
-    let mut bytes = b"umbl\0\0\0\0".to_vec();
-    codec::encode(hello, &mut bytes, 4096).unwrap();
-    let length = (bytes.len() - 8) as u32;
-    bytes[4..8].copy_from_slice(&length.to_le_bytes());
-    connection.stream.write_all(&bytes).await.unwrap();
-    let mut head = [0; 8];
-    connection.stream.read_exact(&mut head).await.unwrap();
-    let mut body = vec![0; u32::from_le_bytes(head[4..].try_into().unwrap()) as usize];
-    connection.stream.read_exact(&mut body).await.unwrap();
-    (connection, codec::decode(&body, Limits::default()).unwrap())
+    let answer = greet(&mut connection, hello).await;
+    (connection, answer)
 }
 
 fn hello(lane: Lane, link: u64, incarnation: u64) -> Hello {
     Hello {
-        protocol: VersionRange { min: 1, max: 1 },
+        protocol: VERSIONS,
         codec: CodecId(codec::CODEC_ID),
         cluster: "shop".parse().unwrap(),
         node: NodeId { name: "b".parse().unwrap(), incarnation: Incarnation(incarnation) },

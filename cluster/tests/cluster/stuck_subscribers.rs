@@ -320,19 +320,6 @@ async fn a_node_on_a_slow_network_slows_the_publisher_down_and_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_an_earlier_release_is_not_skipped_because_it_could_not_count_the_gap() {
-    let config = NodeConfig { protocol_max: 1, ..lasting_links() };
-    let (mut feed, valve) = Feed::new(Overflow::Wait, config).await;
-    valve.hold(Lane::Data);
-    let releasing = async {
-        sleep(MINUTE).await;
-        valve.release();
-    };
-    assert_eq!(tokio::join!(publish(&feed.topic, COUNT, SMALL), releasing).0, 0);
-    receives_all(&mut feed.stuck, COUNT).await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_waiting_subscriber_on_the_publishers_node_is_skipped_until_it_reads_again() {
     let (mut feed, _valve) = Feed::new(Overflow::DropOldest, NodeConfig::default()).await;
     let mut here = feed.topic.subscribe_with(1, Overflow::Wait).unwrap();

@@ -65,7 +65,7 @@ impl Network {
 fn forged(mutant: Mutant, bytes: &[u8]) -> Option<Vec<u8>> {
     match mutant {
         Mutant::NoProbes => Some(without(bytes, |message| message[0] == 3)),
-        Mutant::EndlessPublish => Some(without(bytes, |message| message[0] == 4)),
+        Mutant::EndlessPublish => Some(changed(bytes, demand_waiting)),
         Mutant::NoRelay => Some(without(bytes, is_relayed)),
         Mutant::LoudMinority => {
             let mut hello = hello(bytes)?;
@@ -80,18 +80,45 @@ fn forged(mutant: Mutant, bytes: &[u8]) -> Option<Vec<u8>> {
 
 /// Makes the receiver skip the selected control messages. `selects` gets each from its tag on.
 fn without(bytes: &[u8], selects: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+    changed(bytes, |message| {
+        if selects(message) {
+            message[0] = UNKNOWN_TAG;
+        }
+    })
+}
+
+/// Applies `change` to each control message that has a tag, from that tag on.
+fn changed(bytes: &[u8], change: impl Fn(&mut [u8])) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     let mut rest = &mut bytes[..];
     // The magic of a greeting reads as a length that exceeds the write.
     while let Some((length, body)) = rest.split_first_chunk_mut()
         && let Some((frame, next)) = body.split_at_mut_checked(u32::from_le_bytes(*length) as usize)
     {
-        if matches!(&*frame, [TAGGED, _, ..]) && selects(&frame[1..]) {
-            frame[1] = UNKNOWN_TAG;
+        if matches!(&*frame, [TAGGED, _, ..]) {
+            change(&mut frame[1..]);
         }
         rest = next;
     }
     bytes
+}
+
+/// Makes each announced subscription ask publishers to wait. They then wait for longer than a stalled link lasts.
+fn demand_waiting(message: &mut [u8]) {
+    type Announcement = (Vec<(String, Option<(u32, u32, bool)>)>, bool);
+    let [7, body @ ..] = message else { return };
+    let Ok(mut announcement) = codec::decode::<Announcement>(body, Limits::default()) else {
+        return;
+    };
+    for (_, subscribed) in &mut announcement.0 {
+        if let Some((_, _, waits)) = subscribed {
+            *waits = true;
+        }
+    }
+    let mut forged = Vec::new();
+    if codec::encode(&announcement, &mut forged, usize::MAX).is_ok() {
+        body.copy_from_slice(&forged);
+    }
 }
 
 /// Returns whether a control message is a packet of the ownership to or from a relay.

@@ -91,7 +91,7 @@ impl Peers {
         if node.incarnation == known || !is_over {
             return Refusal::Fenced { known };
         }
-        // Nodes with protocol version 1 compare the two sides. Here the node must always yield.
+        // The node must always yield, so the claim names the largest side.
         let side = Side { linked: u32::MAX, first: self.me.name.clone() };
         Refusal::Over(Over { life: known, side })
     }

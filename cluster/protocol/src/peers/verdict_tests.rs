@@ -106,7 +106,6 @@ fn a_node_that_heard_no_majority_keeps_its_verdict_to_itself_and_yields() {
     assert_eq!(harness.peers.renewal_accuser().map(NodeName::as_str), Some("d"));
 }
 
-/// A node of an earlier release counts its links of the moment, however few it had at its verdict.
 #[test]
 fn a_node_that_has_heard_a_majority_all_along_wins_against_equally_many_links() {
     let mut harness = cluster();

@@ -220,7 +220,7 @@ impl Impostor {
     /// Opens a lane of the link, which the node must accept.
     async fn open(&self, lane: Lane) -> Box<dyn ByteStream> {
         let hello = Hello {
-            protocol: VersionRange { min: 1, max: 1 },
+            protocol: VersionRange { min: 4, max: 4 },
             codec: CodecId(codec::CODEC_ID),
             cluster: "shop".parse().unwrap(),
             node: NodeId { name: "c".parse().unwrap(), incarnation: Incarnation(1) },
@@ -242,6 +242,10 @@ impl Impostor {
         stream.read_exact(&mut body).await.unwrap();
         let answer = codec::decode(&body, Limits::default()).unwrap();
         assert!(matches!(answer, Answer::Welcome(_)), "{answer:?}");
+        // The second part of the handshake is empty in both directions.
+        stream.write_all(b"umbl\0\0\0\0").await.unwrap();
+        stream.flush().await.unwrap();
+        stream.read_exact(&mut head).await.unwrap();
         stream
     }
 

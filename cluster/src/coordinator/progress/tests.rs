@@ -23,7 +23,7 @@ fn missed_of_ten(report: Option<u64>, reads: impl Fn(u64) -> u64) -> u32 {
 fn a_ping_is_missed_only_if_reported_bytes_are_outstanding_and_the_reader_runs() {
     assert_eq!(missed_of_ten(Some(101), |ping| ping), 10);
     assert_eq!(missed_of_ten(Some(100), |ping| ping), 0, "an idle rider");
-    assert_eq!(missed_of_ten(None, |ping| ping), 0, "a quiet link, or an older peer");
+    assert_eq!(missed_of_ten(None, |ping| ping), 0, "a quiet link");
     assert_eq!(missed_of_ten(Some(101), |_| 0), 0, "a starved thread");
 }
 

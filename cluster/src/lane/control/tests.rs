@@ -25,9 +25,9 @@ async fn an_unknown_message_is_skipped_unless_its_tag_is_mandatory() {
     assert!(ended.unwrap_err().is_violation());
 }
 
-/// Returns the bytes that a lane of this protocol version sends for a message.
-fn sent(message: &ControlMessage, protocol: u16) -> Vec<u8> {
-    let (lane, mut bytes) = (ControlSender::new(protocol), Vec::new());
+/// Returns the bytes that a lane sends for a message.
+fn sent(message: &ControlMessage) -> Vec<u8> {
+    let (lane, mut bytes) = (ControlSender::new(Arc::default()), Vec::new());
     ControlSender::send_to_all([&lane], message);
     lane.outbox.take(&mut bytes, std::task::Waker::noop());
     bytes
@@ -35,7 +35,7 @@ fn sent(message: &ControlMessage, protocol: u16) -> Vec<u8> {
 
 #[test]
 fn the_encoding_of_control_messages_never_changes() {
-    let core = |message| sent(&ControlMessage::Core(message), 1);
+    let core = |message| sent(&ControlMessage::Core(message));
     let origin = || NodeId { name: "a".parse().unwrap(), incarnation: Incarnation(300) };
     let key = || EntryKey { name: "orders".try_into().unwrap(), actor: 7 };
     let entry = Entry::new("Order".try_into().unwrap()).tag("eu".try_into().unwrap()).unwrap();
@@ -49,18 +49,13 @@ fn the_encoding_of_control_messages_never_changes() {
     let changes = vec![Change::Put { key: topic(), value: () }, Change::Remove { key: topic() }];
     let delta = InterestMessage::Delta { origin: origin(), from: 8, to: 9, changes };
     let request = InterestMessage::SyncRequest { origin: origin(), have: 8 };
-    let entries = vec![(topic(), 0x0403_0201)];
-    let schemas =
-        ReplicaMessage::Snapshot { origin: origin(), version: 9, part: 1, last: true, entries };
-    let changes = vec![Change::Put { key: topic(), value: () }];
-    let waiting = ReplicaMessage::Delta { origin: origin(), from: 8, to: 9, changes };
     let ended = |why| core(Control::Ended { token: 7, why });
     let subscribed = crate::topics::Subscribed { token: 5, schema: 6, waits: true };
     let changes = vec![(topic(), Some(subscribed)), (topic(), None)];
     assert_frozen(&[
         (
             "subscriptions",
-            sent(&ControlMessage::Subscriptions(Announcement { changes, completes: true }), 4),
+            sent(&ControlMessage::Subscriptions(Announcement { changes, completes: true })),
             r"\x13\x00\x00\x00\x7f\x07\x02\x04news\x01\x05\x06\x01\x04news\x00\x01",
         ),
         ("ping", core(Control::Ping { token: 300 }), r"\x04\x00\x00\x00\x00\xfb,\x01"),
@@ -99,29 +94,16 @@ fn the_encoding_of_control_messages_never_changes() {
         ("goodbye", core(Control::Goodbye), r"\x01\x00\x00\x00\x08"),
         ("renew", core(Control::Renew(Lane::Data)), r"\x02\x00\x00\x00\t\x01"),
         ("parting", core(Control::Parting(Reason::cut("why"))), r"\x05\x00\x00\x00\n\x03why"),
-        (
-            "schemas",
-            sent(&ControlMessage::Schemas(schemas), 2),
-            r"\x16\x00\x00\x00\x7f\x01\x00\x01a\xfb,\x01\t\x01\x01\x01\x04news\xfc\x01\x02\x03\x04",
-        ),
-        (
-            "waiting",
-            sent(&ControlMessage::Waiting(waiting), 2),
-            r"\x11\x00\x00\x00\x7f\x04\x01\x01a\xfb,\x01\x08\t\x01\x00\x04news",
-        ),
-        ("blocked", sent(&ControlMessage::Blocked(Vec::new()), 2), r"\x03\x00\x00\x00\x7f\x06\x00"),
-        ("holding", sent(&ControlMessage::Holding, 2), r"\x02\x00\x00\x00\x7f\x05"),
+        ("blocked", sent(&ControlMessage::Blocked(Vec::new())), r"\x03\x00\x00\x00\x7f\x06\x00"),
+        ("holding", sent(&ControlMessage::Holding), r"\x02\x00\x00\x00\x7f\x05"),
         (
             "packet",
-            sent(&ControlMessage::Packet(name("votes"), b"packet".to_vec()), 2),
+            sent(&ControlMessage::Packet(name("votes"), b"packet".to_vec())),
             r"\x0f\x00\x00\x00\x7f\x02\x05votes\x06packet",
         ),
         (
             "sent",
-            sent(
-                &ControlMessage::Sent(SentBytes { data: Some(300), bulk: None, rider: Some(7) }),
-                2,
-            ),
+            sent(&ControlMessage::Sent(SentBytes { data: Some(300), bulk: None, rider: Some(7) })),
             r"\t\x00\x00\x00\x7f\x03\x01\xfb,\x01\x00\x01\x07",
         ),
     ]);
@@ -134,12 +116,12 @@ fn name(name: &str) -> ExtensionName {
 #[tokio::test]
 async fn a_packet_of_an_extension_arrives_as_it_was_sent() {
     let packet = ControlMessage::Packet(name("votes"), vec![7; PACKET_BYTES_MAX]);
-    assert_eq!(read(&[&sent(&packet, 2)[4..]]).await.unwrap(), packet);
+    assert_eq!(read(&[&sent(&packet)[4..]]).await.unwrap(), packet);
 }
 
 #[test]
 fn packets_are_refused_while_too_much_is_queued_and_heartbeats_are_not() {
-    let lane = ControlSender::new(2);
+    let lane = ControlSender::new(Arc::default());
     let send = || lane.send_packet(name("votes"), vec![0; PACKET_BYTES_MAX]);
     let refused = std::iter::repeat_with(send).find_map(Result::err);
     assert_eq!(refused, Some(PacketError::Full));
@@ -151,22 +133,24 @@ fn packets_are_refused_while_too_much_is_queued_and_heartbeats_are_not() {
     assert_eq!(send(), Ok(()));
 }
 
-#[test]
-fn a_peer_with_protocol_version_1_receives_no_tagged_messages() {
-    let (old, new) = (ControlSender::new(1), ControlSender::new(2));
-    let origin = NodeId { name: "a".parse().unwrap(), incarnation: Incarnation(1) };
-    let schemas = ControlMessage::Schemas(ReplicaMessage::SyncRequest { origin, have: 0 });
-    ControlSender::send_to_all([&old, &new], &schemas);
-    assert!(old.bytes() == 0 && new.bytes() > 0);
-    assert_eq!(old.send_packet(name("votes"), vec![]), Err(PacketError::TooOld));
-    assert_eq!(old.bytes(), 0);
-    ControlSender::send_to_all([&old, &new], &ControlMessage::Core(Control::Goodbye));
-    assert!(old.bytes() > 0);
+#[tokio::test]
+async fn the_empty_maps_keep_their_bytes_and_a_reader_skips_the_tagged_ones() {
+    let (lane, mut bytes) = (ControlSender::new(Arc::default()), Vec::new());
+    lane.send_empty_maps(&NodeId { name: "a".parse().unwrap(), incarnation: Incarnation(7) });
+    lane.outbox.take(&mut bytes, std::task::Waker::noop());
+    let frames: [&[u8]; 3] = [
+        b"\x0a\0\0\0\x7f\x04\0\x01a\x07\0\0\x01\0",
+        b"\x0a\0\0\0\x7f\x01\0\x01a\x07\0\0\x01\0",
+        b"\x09\0\0\0\x04\0\x01a\x07\0\0\x01\0",
+    ];
+    assert_eq!(bytes, frames.concat());
+    let first = read(&frames.map(|frame| &frame[4..])).await.unwrap();
+    assert!(matches!(first, ControlMessage::Core(Control::Interest(_))), "{first:?}");
 }
 
 #[test]
 fn a_lane_that_closes_sends_the_frames_that_wait_and_then_its_goodbye() {
-    let (lane, mut bytes) = (ControlSender::new(4), Vec::new());
+    let (lane, mut bytes) = (ControlSender::new(Arc::default()), Vec::new());
     for token in 0..1000 {
         lane.send(&Control::Unwatch { token });
     }
@@ -176,7 +160,7 @@ fn a_lane_that_closes_sends_the_frames_that_wait_and_then_its_goodbye() {
     lane.close();
     lane.outbox.take(&mut bytes, std::task::Waker::noop());
     let last = [Control::Unwatch { token: 999 }, Control::Goodbye];
-    assert!(bytes.ends_with(&last.map(|it| sent(&ControlMessage::Core(it), 4)).concat()));
+    assert!(bytes.ends_with(&last.map(|it| sent(&ControlMessage::Core(it))).concat()));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use umbel_protocol::Control;
 
 use super::ControlMessage;
-use crate::lane::signals::{self, is_signal};
+use crate::lane::signals;
 use crate::topics::is_heartbeat;
 
 /// The cost of the frames that the peer has not confirmed, at which further ones wait.
@@ -105,9 +105,7 @@ impl Class {
             ControlMessage::Subscriptions(it) if it.changes.iter().any(|(_, it)| it.is_some()) => {
                 Self::Signal
             }
-            ControlMessage::Subscriptions(_)
-            | ControlMessage::Schemas(_)
-            | ControlMessage::Waiting(_) => Self::Ordered,
+            ControlMessage::Subscriptions(_) => Self::Ordered,
             ControlMessage::Packet(..)
             | ControlMessage::Sent(_)
             | ControlMessage::Holding
@@ -119,7 +117,7 @@ impl Class {
         match message {
             Control::Ping { token } if is_heartbeat(*token) => Self::Urgent,
             Control::Pong { .. } | Control::Swim(_) | Control::Renew(_) => Self::Urgent,
-            _ if is_signal(message) => Self::Signal,
+            Control::Watch { .. } => Self::Signal,
             _ => Self::Ordered,
         }
     }

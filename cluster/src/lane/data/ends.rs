@@ -21,7 +21,7 @@ impl DataLane {
     }
 
     /// Reports the end of an actor, behind all messages and answers that this node has queued for
-    /// the peer. The protocol version of the link must know the frame.
+    /// the peer.
     ///
     /// The report needs no credit, so a full mailbox does not delay it. The caller must drop the
     /// future when the link closes.

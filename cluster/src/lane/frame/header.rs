@@ -35,10 +35,9 @@ pub(crate) struct Place {
     /// were lost.
     pub(crate) number: u64,
     /// The number of earlier publications that the publisher has not sent to this receiver, and has
-    /// not reported yet. Earlier releases ignore it.
+    /// not reported yet.
     pub(crate) skipped: u64,
-    /// From protocol version 4 on.
-    pub(crate) tally: Option<Tally>,
+    pub(crate) tally: Tally,
 }
 
 /// The publisher's count of its publications for the subscription of one node.
@@ -197,7 +196,7 @@ pub(crate) fn put_stamp(into: &mut Vec<u8>, stamp: Stamp) {
 impl Place {
     /// Returns whether the frame only reports counts, and has no message.
     pub(crate) fn is_notice(self) -> bool {
-        self.number == 0 && self.tally.is_some()
+        self.number == 0
     }
 
     /// Returns the encoded header field.
@@ -206,15 +205,12 @@ impl Place {
         field.extend([PLACE, 0]);
         put_var(&mut field, u64::from(self.series));
         put_var(&mut field, self.number);
-        if self.skipped > 0 || self.tally.is_some() {
-            put_var(&mut field, self.skipped);
-        }
-        if let Some(Tally { subscription, series, base, is_hurried }) = self.tally {
-            field.extend(subscription.to_le_bytes());
-            field.extend(series.to_le_bytes());
-            put_var(&mut field, base);
-            field.push(is_hurried.into());
-        }
+        put_var(&mut field, self.skipped);
+        let Tally { subscription, series, base, is_hurried } = self.tally;
+        field.extend(subscription.to_le_bytes());
+        field.extend(series.to_le_bytes());
+        put_var(&mut field, base);
+        field.push(is_hurried.into());
         field[1] = field.len() as u8 - 2;
         field
     }
@@ -274,12 +270,8 @@ pub(super) fn fields<'a>(
                 let series = var(&mut numbers).map_err(invalid)?;
                 let series = u32::try_from(series).map_err(|_| FrameError::Field(tag))?;
                 let number = var(&mut numbers).map_err(invalid)?;
-                let skipped =
-                    if numbers.is_empty() { 0 } else { var(&mut numbers).map_err(invalid)? };
-                let tally = (!numbers.is_empty())
-                    .then(|| tally(&mut numbers))
-                    .transpose()
-                    .map_err(invalid)?;
+                let skipped = var(&mut numbers).map_err(invalid)?;
+                let tally = tally(&mut numbers).map_err(invalid)?;
                 known.place = Some(Place { series, number, skipped, tally });
             }
             _ => skip_field(tag)?,

@@ -98,9 +98,8 @@ fn the_encoding_of_frames_never_changes() {
     let trace = TraceContext::new(1 << 64 | 2, 3, 1).unwrap().with_state("a=b").unwrap();
     put_trace(&mut fields, &trace);
     let header = Header { asks: &[5, 6], fields: &fields };
-    let [place, after_gap] =
-        [0, 9].map(|skipped| Place { series: 7, number: 300, skipped, tally: None }.field());
-    let tally = Some(Tally { subscription: 1, series: 2, base: 3, is_hurried: true });
+    let tally = Tally { subscription: 1, series: 2, base: 3, is_hurried: true };
+    let place = Place { series: 7, number: 300, skipped: 9, tally }.field();
     assert_frozen(&[
         (
             "notice",
@@ -137,12 +136,7 @@ fn the_encoding_of_frames_never_changes() {
         (
             "publication with a place",
             bytes(&|into| publication(into, "news", 5, &place, b"x")),
-            r"\x12\x00\x00\x00\x06\x02\x04news\x05\x00\x00\x00\x05\x03\x03\x07\xac\x02x",
-        ),
-        (
-            "publication after skipped ones",
-            bytes(&|into| publication(into, "news", 5, &after_gap, b"x")),
-            r"\x13\x00\x00\x00\x06\x02\x04news\x05\x00\x00\x00\x06\x03\x04\x07\xac\x02\tx",
+            r"\x1d\x00\x00\x00\x06\x02\x04news\x05\x00\x00\x00\x10\x03\x0e\x07\xac\x02\t\x01\x00\x00\x00\x02\x00\x00\x00\x03\x01x",
         ),
         (
             "undelivered",

@@ -53,7 +53,7 @@ fn subscribed(count: usize) -> OwnTopics {
 #[test]
 fn a_new_subscription_does_not_wait_for_those_that_are_older_than_the_link() {
     let mut own = subscribed(1000);
-    let mut link = Link { announcer: Announcer::new(&own, 2000), ..Link::default() };
+    let mut link = Link { announcer: Announcer::new(&own), ..Link::default() };
     link.flush(&own);
     own.add(&topic(1000), 1, Pace::Drops).unwrap();
     link.flush(&own);
@@ -64,13 +64,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
     #[test]
-    fn after_any_changes_a_peer_has_as_many_current_subscriptions_as_it_can_store(
-        vacancies in 300_usize..2000,
+    fn after_any_changes_a_peer_has_all_current_subscriptions(
         steps in prop::collection::vec((0_usize..800, 0_usize..600, any::<bool>(), 0_usize..6), 0..10),
     ) {
         let mut own = subscribed(500);
         let mut held: BTreeSet<_> = (0..500).map(|number| (number, false)).collect();
-        let mut link = Link { announcer: Announcer::new(&own, vacancies), ..Link::default() };
+        let mut link = Link { announcer: Announcer::new(&own), ..Link::default() };
         for (first, count, waits, pongs) in steps {
             let pace = if waits { Pace::Waits } else { Pace::Drops };
             for number in first..first + count {
@@ -85,7 +84,6 @@ proptest! {
                     link.announcer.note_change(&topic, added);
                 }
                 link.flush(&own);
-                prop_assert!(link.stored.len() <= vacancies);
             }
             link.answer(&own, pongs);
         }
@@ -94,8 +92,7 @@ proptest! {
         link.answer(&own, usize::MAX);
         prop_assert!(link.announcer.confirmed.is_complete);
         prop_assert_eq!(link.announcer.confirmed.version, own.version);
-        prop_assert_eq!(link.stored.len(), own.by_name.len().min(vacancies));
-        prop_assert_eq!(link.announcer.leaves_out(&own), own.by_name.len() > vacancies);
+        prop_assert_eq!(link.stored.len(), own.by_name.len());
         for (topic, stored) in &link.stored {
             prop_assert_eq!(*stored, own.describe(&own.by_name[topic]));
         }

@@ -3,12 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use umbel_protocol::{Control, NodeId, Topic};
+use umbel_protocol::{Control, Topic};
 
 use crate::lane::{ControlMessage, ControlSender, DataLane};
 use crate::peer::Peer;
 use crate::topics::announcer::{Announcer, OwnTopics};
-use crate::topics::legacy::{self, Maps};
 
 /// The number of consecutive changes that share a [`Hold`]. It is less than most announcements of a burst have.
 const HOLD_CHANGES: u64 = 256;
@@ -28,10 +27,8 @@ pub(super) struct Link {
     /// True until the peer knows the older subscriptions, which lack its publications so far.
     pub(super) ends_interruption: bool,
     control: ControlSender,
-    maps: Maps,
     /// The first one never grows, so that messages pass during an endless burst.
     holds: VecDeque<Hold>,
-    has_warned: bool,
 }
 
 /// Subscriptions that found the window full. Messages behind `signal` wait until the peer has confirmed `version`.
@@ -41,19 +38,14 @@ struct Hold {
 }
 
 impl Link {
-    pub(super) fn open(me: &NodeId, route: Route, control: ControlSender, own: &OwnTopics) -> Self {
-        let vacancies = if control.takes_announcements() { usize::MAX } else { legacy::TOPICS_MAX };
-        let (maps, first) = Maps::open(me.clone());
+    pub(super) fn open(route: Route, control: ControlSender, own: &OwnTopics) -> Self {
         let mut link = Self {
             route: Arc::new(route),
-            announcer: Announcer::new(own, vacancies),
+            announcer: Announcer::new(own),
             ends_interruption: !own.by_name.is_empty(),
             control,
-            maps,
             holds: VecDeque::new(),
-            has_warned: false,
         };
-        link.send(&first);
         link.flush(own);
         link
     }
@@ -62,10 +54,7 @@ impl Link {
     pub(super) fn announce(&mut self, own: &OwnTopics, topic: &Topic, added: u64) {
         self.announcer.note_change(topic, added);
         self.flush(own);
-        if added == own.version
-            && !self.announcer.has_sent(added)
-            && !self.announcer.leaves_out(own)
-        {
+        if added == own.version && !self.announcer.has_sent(added) {
             let signal = self.route.lane.signals.add_withheld();
             let count = self.holds.len();
             let joins = |last: &Hold| {
@@ -95,35 +84,16 @@ impl Link {
     /// Sends as much as the window allows.
     pub(super) fn flush(&mut self, own: &OwnTopics) {
         while let Some(announcement) = self.announcer.next_announcement(own) {
-            if self.control.takes_announcements() {
-                self.send(&[ControlMessage::Subscriptions(announcement)]);
-            } else {
-                let messages = self.maps.translate(&announcement);
-                self.send(&messages);
-            }
+            let message = ControlMessage::Subscriptions(announcement);
+            ControlSender::send_to_all([&self.control], &message);
             self.ping();
         }
         self.ping();
-        if !self.has_warned && self.announcer.leaves_out(own) {
-            self.has_warned = true;
-            tracing::warn!(
-                target: "umbel", peer = %self.route.peer.id,
-                "the peer runs an earlier release, which stores only {} topics of this node: its publications \
-                 to the other topics do not arrive until it is upgraded",
-                legacy::TOPICS_MAX
-            );
-        }
     }
 
     fn ping(&mut self) {
         if let Some(token) = self.announcer.next_ping() {
             self.control.send(&Control::Ping { token });
-        }
-    }
-
-    fn send(&self, messages: &[ControlMessage]) {
-        for message in messages {
-            ControlSender::send_to_all([&self.control], message);
         }
     }
 }

@@ -23,16 +23,12 @@ impl Interests {
         }
     }
 
-    /// Waits until each linked node has confirmed the subscriptions so far. Returns whether all had room for `topic`.
-    pub(crate) async fn until_known(&self, topic: &Topic) -> bool {
+    /// Waits until each linked node has confirmed the subscriptions so far.
+    pub(crate) async fn until_known(&self) {
         let (sender, known) = oneshot::channel();
         let key = self.state.lock().await_confirmation(sender);
         let _waiting = OnDrop(|| drop(self.state.lock().until_known.remove(&key)));
         let _ = known.await;
-        let State { own, links, .. } = &*self.state.lock();
-        let added = own.by_name.get(topic).map_or(0, |it| it.added);
-        // An incomplete link has come up after the wait.
-        links.values().all(|it| it.announcer.has_sent(added) || !it.announcer.confirmed.is_complete)
     }
 
     /// Wakes the tasks whose versions are confirmed, and reports interruptions. Never returns.

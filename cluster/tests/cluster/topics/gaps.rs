@@ -3,7 +3,7 @@
 use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 use umbel_actors::Overflow;
-use umbel_cluster::{Gap, GapWatch, NodeConfig};
+use umbel_cluster::{Gap, GapWatch};
 
 use super::*;
 
@@ -83,30 +83,6 @@ async fn a_line_of_another_definition_is_missed() {
     assert!(lines.wait_until_known(SOON).await);
     say(&a);
     assert_eq!(reported(&mut lines.gaps()).await, [Gap::Missed(1)]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn with_an_earlier_release_a_gap_is_an_interruption_and_the_next_line_counts_it() {
-    let network = MemoryNetwork::new();
-    let old = builder(&network, "a", None)
-        .config(NodeConfig { protocol_max: 3, ..NodeConfig::default() });
-    let (a, b) = (old.start().await.unwrap(), start(&network, "b", Some("a")).await);
-    let mut lines = b.topic::<Line>("room").unwrap().subscribe().unwrap();
-    let topic = a.topic::<Line>("room").unwrap();
-    assert!(topic.wait_for_subscribers(1, SOON).await);
-    let mut gaps = lines.gaps();
-    assert_eq!(
-        reported(&mut gaps).await,
-        [Gap::Interrupted],
-        "the subscription is older than the link"
-    );
-    say(&a);
-    timeout(SOON, lines.recv()).await.unwrap();
-    say(&a);
-    network.sever("a");
-    assert_eq!(reported(&mut gaps).await, [Gap::Interrupted; 2]);
-    say(&a);
-    assert_eq!(reported(&mut gaps).await, [Gap::Missed(1)]);
 }
 
 #[tokio::test(start_paused = true)]

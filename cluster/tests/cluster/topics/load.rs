@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::time::sleep;
-use umbel_cluster::{ClusterForwarding, ClusterSubscription, NodeConfig, TopicError};
+use umbel_cluster::{ClusterForwarding, ClusterSubscription, TopicError};
 use umbel_testkit::log::Warnings;
 
 use super::*;
@@ -99,22 +99,6 @@ async fn a_burst_of_subscriptions_floods_no_lane_and_no_message_overtakes_it() {
     rooms.truncate(1);
     assert!(rooms[0].wait_until_known(SOON).await);
     assert_eq!(a.topics_view().topics.len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_peer_of_an_earlier_release_gets_the_topics_that_it_can_store_and_the_rest_is_reported() {
-    let (network, warnings) = (MemoryNetwork::new(), Warnings::record());
-    let old = builder(&network, "a", None)
-        .config(NodeConfig { protocol_max: 3, ..NodeConfig::default() });
-    let (a, b) = (old.start().await.unwrap(), start(&network, "b", Some("a")).await);
-    assert!(b.wait_for_peers(1, SOON).await);
-    let mut rooms = rooms(&b, 65_537);
-    let nodes = || a.topic("room/65536").unwrap().try_publish(line("")).unwrap().nodes;
-    assert!(rooms[65_535].wait_until_known(SOON).await);
-    assert_eq!((rooms[65_536].wait_until_known(SOON).await, nodes()), (false, 0));
-    assert_eq!(warnings.text().matches("stores only 65536 topics").count(), 1);
-    rooms.swap_remove(0);
-    assert_eq!((rooms[0].wait_until_known(SOON).await, nodes()), (true, 1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -328,23 +328,6 @@ async fn the_longest_reasons_for_the_most_watches_do_not_overflow_a_held_lane() 
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn with_an_older_node_on_either_side_the_end_takes_the_control_lane() {
-    for protocol_max in [1, 2] {
-        let (old, new) =
-            (NodeConfig { protocol_max, ..NodeConfig::default() }, NodeConfig::default());
-        for (a, b) in [(old.clone(), new.clone()), (new, old)] {
-            let pair = Pair::with(a, b).await;
-            let watch = pair.watch().await;
-            pair.hold(SMALL).await;
-            pair.work(100, SMALL).await;
-            assert_eq!(end(watch).await, Exit::Stopped);
-            assert_eq!(end(pair.worker.watch()).await, Exit::NoSuchActor);
-            assert_eq!(pair.received().await, 0);
-        }
-    }
-}
-
 /// Holds back the control lane from `a` to `b`, and returns the address of the boss on `a`.
 async fn boss_behind_slow_signals(pair: &Pair) -> Address<Report> {
     pair.b.register("boss", &pair.boss).await.unwrap();
@@ -356,11 +339,8 @@ async fn boss_behind_slow_signals(pair: &Pair) -> Address<Report> {
 
 #[tokio::test(start_paused = true)]
 async fn a_tell_of_any_size_is_accepted_at_once_and_waits_only_for_an_earlier_watch() {
-    let latest = NodeConfig::default().protocol_max;
-    for (bytes, protocol_max) in [(SMALL, latest), (LARGE, latest), (SMALL, 1)] {
-        let pair =
-            Pair::with(NodeConfig::default(), NodeConfig { protocol_max, ..NodeConfig::default() })
-                .await;
+    for bytes in [SMALL, LARGE] {
+        let pair = Pair::new().await;
         let boss = boss_behind_slow_signals(&pair).await;
         let tell = async || {
             boss.try_tell(Report::Result("x".repeat(bytes))).unwrap();

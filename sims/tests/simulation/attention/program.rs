@@ -13,8 +13,8 @@ use umbel_actors::{Address, Message, Overflow, Reply, SpawnOptions, Strategy, Su
 use umbel_cluster::certs::rustls::pki_types::UnixTime;
 use umbel_cluster::{
     Authority, Connection, Credentials, HealthCheck, HealthConfig, IssueOptions, Listener,
-    MemoryNetwork, MemoryTransport, Node, NodeBuilder, NodeConfig, Observe, Offer, Permission,
-    Transport, TransportError,
+    MemoryNetwork, MemoryTransport, Node, NodeBuilder, Observe, Offer, Permission, Transport,
+    TransportError,
 };
 use umbel_observe::schema::{Finding, Request};
 use umbel_protocol::Identity;
@@ -367,17 +367,12 @@ async fn a_certificate_is_named_in_its_last_week() {
 async fn nodes_without_an_observer_are_up_and_missing_at_once() {
     let pair = Pair::start().await;
     node(&pair.network, "c").observe(Observe::off()).start().await.unwrap();
-    node(&pair.network, "d")
-        .config(NodeConfig { protocol_max: 1, ..NodeConfig::default() })
-        .start()
-        .await
-        .unwrap();
     only(&watch(&pair.a, 4).await, &[]);
     let answer = ask(&pair.a, Request::get("status")).await;
-    assert_eq!(answer.data.summary, "All 4 nodes are up. Nothing needs attention.");
+    assert_eq!(answer.data.summary, "All 3 nodes are up. Nothing needs attention.");
     assert_eq!(
         answer.missing.iter().map(|it| &*it.why).collect::<Vec<_>>(),
-        ["its observer is switched off", "older version"]
+        ["its observer is switched off"]
     );
 }
 
