@@ -9,6 +9,7 @@ mod driver;
 mod encoded_asks;
 mod frame;
 mod frame_batch;
+mod held_refusals;
 mod host;
 mod inbound;
 mod outbox;

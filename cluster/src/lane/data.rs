@@ -25,6 +25,7 @@ use super::bulk::{Bulk, LargeMessage};
 use super::driver::{Driver, LaneEnd};
 use super::encoded_asks::EncodedAsks;
 use super::frame::{self, ASKS_PER_MESSAGE_MAX, Header, LENGTH_BYTES};
+use super::held_refusals::HeldRefusals;
 use super::host::LaneHost;
 use super::inbound::{Inbound, WINDOW_BYTES};
 use super::outbox::{LaneClosed, Outbox};
@@ -47,6 +48,9 @@ pub(crate) struct DataLane {
     pub(super) send_pauses: SendPauses,
     pub(super) own_asks: OwnAsks,
     pub(super) peers_asks: PeersAsks,
+    /// The refusals that wait for a delivery of this lane, and for one of the bulk lane.
+    pub(super) held: HeldRefusals,
+    pub(super) held_by_bulk: HeldRefusals,
     pub(crate) own_watches: OwnWatches,
     pub(crate) signals: Arc<Signals>,
     pub(super) inbound: Arc<Inbound>,
@@ -111,6 +115,8 @@ impl DataLane {
             send_pauses: SendPauses::default(),
             own_asks: OwnAsks::default(),
             peers_asks: PeersAsks::default(),
+            held: HeldRefusals::new(),
+            held_by_bulk: HeldRefusals::new(),
             own_watches: OwnWatches::default(),
             signals,
             inbound: Arc::new(Inbound::new(me.clone())),

@@ -1,29 +1,16 @@
 //! Delivery of the messages that arrive over a link.
 
-use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use umbel_actors::__private::owned::Stamp;
 use umbel_actors::codec;
-use umbel_actors::wire::{self, Charge, Deliver, Unanswered};
+use umbel_actors::wire::{self, Unanswered};
 use umbel_actors::{DeadLetter, DeadLetterReason, TraceContext};
 
 use super::data::DataLane;
 use super::frame::Asks;
 use super::host::LaneHost;
-
-thread_local! {
-    /// True while this thread delivers a message.
-    static DELIVERING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Returns whether this thread is delivering a message. Replies that are dropped meanwhile belong
-/// to a message that failed, and the asker gets that failure instead.
-#[inline]
-pub(super) fn is_delivering() -> bool {
-    DELIVERING.get()
-}
 
 /// Returns the trace that a received message continues.
 pub(super) fn trace_of(lane: &DataLane, trace: Option<&[u8]>) -> Option<TraceContext> {
@@ -49,27 +36,6 @@ pub(super) fn report_undeliverable(lane: &DataLane, actor: u64, why: Unanswered)
     }
     let why = DeadLetterReason::Undeliverable(why);
     lane.host.dead_letter(DeadLetter::new(format!("actor {actor}"), "?", 1, why));
-}
-
-/// Delivers messages to a mailbox. Returns the reason for each message that was not delivered.
-pub(super) fn deliver_to(
-    lane: &DataLane,
-    receiver: &Arc<dyn Deliver>,
-    schema: u32,
-    payloads: &[&[u8]],
-    charge: Charge,
-    trace: Option<TraceContext>,
-) -> Vec<Unanswered> {
-    /// Resets `DELIVERING`, also if the delivery panics.
-    struct Delivered;
-    impl Drop for Delivered {
-        fn drop(&mut self) {
-            DELIVERING.set(false);
-        }
-    }
-    DELIVERING.set(true);
-    let _delivered = Delivered;
-    receiver.deliver(payloads, schema, lane.limits, charge, trace)
 }
 
 /// Delivers one message, unless it has a stamp and the node has heard from a later holder.

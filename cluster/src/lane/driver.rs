@@ -14,9 +14,7 @@ use umbel_actors::{DeadLetter, DeadLetterReason, TraceContext, codec};
 use super::asks::BadAsk;
 use super::bulk::TransferError;
 use super::data::{DataLane, encoded};
-use super::delivery::{
-    complete_ask, deliver_to, fenced, published, refusal, report_undeliverable, trace_of,
-};
+use super::delivery::{complete_ask, fenced, published, refusal, report_undeliverable, trace_of};
 use super::frame::{self, Asks, Frame, FrameError, LENGTH_BYTES};
 use super::frame_batch::FrameBatch;
 use super::host::Publication;
@@ -269,6 +267,7 @@ impl Driver {
                 let charged = self.receive(bytes)?;
                 let outdated = !self.open_asks(asks)?;
                 let charge = self.accounts.charge(actor, charged);
+                self.lane.held.begin(asks.map(|ask| ask.correlation));
                 let delivered = if asks.are_late() {
                     Err(Unanswered::Expired)
                 } else if outdated {
@@ -282,6 +281,9 @@ impl Driver {
                 };
                 if let Err(why) = delivered {
                     self.undelivered(actor, asks, why);
+                }
+                for (ask, why) in self.lane.held.end() {
+                    self.lane.send_refusal(ask, &why);
                 }
             }
             Frame::Answer { correlation, asks, payload } => {
@@ -386,7 +388,7 @@ impl Driver {
                 &self.last.insert((actor, receiver)).1
             }
         };
-        let undelivered = deliver_to(&self.lane, receiver, schema, payloads, charge, trace);
+        let undelivered = receiver.deliver(payloads, schema, self.lane.limits, charge, trace);
         if !undelivered.is_empty() {
             self.last = None;
         }

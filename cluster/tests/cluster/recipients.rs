@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 use umbel_actors::testing::TestProbe;
-use umbel_actors::{Address, Exit, Message, Recipient, Reply, TellError};
+use umbel_actors::{Address, AskError, Exit, Message, Recipient, Reply, TellError};
 use umbel_cluster::Node;
 use umbel_testkit::cluster::Cluster;
 
@@ -93,4 +93,16 @@ async fn a_subscription_is_a_stream_that_ends_when_its_node_has_left() {
     topic.publish(Price(7)).await.unwrap();
     node.leave(Duration::from_secs(10)).await;
     assert_eq!(prices.collect::<Vec<_>>().await, [Price(7)]);
+}
+
+#[tokio::test]
+async fn when_a_recipients_function_drops_the_reply_the_remote_caller_learns_it() {
+    let [a, b] = nodes().await;
+    let (mut feed, to_feed) = probe(&b, &a).await;
+    let trader = TestProbe::new(a.system());
+    let prices = trader.address().recipient(Trader::Price);
+    let deaf = trader.address().recipient(|_: Limit| Trader::Price(Price(0)));
+    to_feed.tell(Subscribe(prices, deaf)).await.unwrap();
+    let Subscribe(_, deaf) = feed.recv().await.unwrap();
+    assert_eq!(deaf.ask(Limit).await, Err(AskError::Dropped));
 }

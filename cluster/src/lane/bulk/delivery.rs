@@ -48,16 +48,21 @@ pub(super) fn deliver(
             }
             open_asks(lane, asks, until)?;
             let trace = delivery::trace_of(lane, trace);
+            lane.held_by_bulk.begin(asks.map(|ask| ask.correlation));
             let undelivered =
                 delivery::fenced(stamp.map(|stamp| (lane.host.clone(), stamp)), || {
-                    delivery::deliver_to(lane, &receiver, schema, &[payload], charge, trace)
+                    receiver.deliver(&[payload], schema, lane.limits, charge, trace)
                 });
-            undelivered.into_iter().next().map_or(Ok(()), Err).inspect_err(|_| {
+            if !undelivered.is_empty() {
                 // The sender receives the reason over this lane and fails the asks itself.
-                asks.for_each(|ask| {
+                for ask in asks {
                     lane.peers_asks.close(ask.correlation);
-                });
-            })
+                }
+            }
+            for (ask, why) in lane.held_by_bulk.end() {
+                lane.send_refusal(ask, &why);
+            }
+            undelivered.into_iter().next().map_or(Ok(()), Err)
         }
         Frame::Answer { correlation, asks, payload, .. } => {
             open_asks(lane, asks, until)?;

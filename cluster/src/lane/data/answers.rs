@@ -6,7 +6,6 @@ use tokio::time::Instant;
 use umbel_actors::wire::{Answers, Encode, Unanswered, Wire};
 
 use super::DataLane;
-use crate::lane::delivery;
 use crate::lane::frame::{self, LENGTH_BYTES};
 
 impl Answers for DataLane {
@@ -42,7 +41,9 @@ impl Answers for DataLane {
     }
 
     fn refuse(&self, correlation: u64, why: Unanswered) {
-        if !delivery::is_delivering() {
+        if let Err(why) = self.held.hold(correlation, why)
+            && let Err(why) = self.held_by_bulk.hold(correlation, why)
+        {
             self.send_refusal(correlation, &why);
         }
     }
