@@ -22,8 +22,8 @@ use umbel_actors::{TraceContext, Traces};
 pub(crate) use self::obstacle::Obstacle;
 use super::asks::{ASKS_MAX, OpenAsks, OwnAsks, PeersAsks};
 use super::bulk::{Bulk, LargeMessage};
+use super::draft::Draft;
 use super::driver::{Driver, LaneEnd};
-use super::encoded_asks::EncodedAsks;
 use super::frame::{self, ASKS_PER_MESSAGE_MAX, Header, LENGTH_BYTES};
 use super::held_refusals::HeldRefusals;
 use super::host::LaneHost;
@@ -86,23 +86,6 @@ impl LaneBounds {
     pub(crate) const BACKLOG_BYTES_MAX: usize = 16 << 20;
 }
 
-#[derive(Default)]
-struct Scratch {
-    payload: Vec<u8>,
-    asked: EncodedAsks,
-    fields: Vec<u8>,
-}
-
-thread_local! {
-    /// The buffers in which this thread encodes messages. They let the user's `Serialize` run
-    /// outside of the outbox's lock and save an allocation per message. They are taken while in
-    /// use, so a `Serialize` that sends a message itself gets new ones.
-    static SCRATCH: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
-}
-
-/// The capacity above which a thread's payload buffer is freed after use.
-const SCRATCH_KEPT_BYTES: usize = 64 * 1024;
-
 impl DataLane {
     pub(crate) fn new(host: Arc<dyn LaneHost>, peer: Arc<str>, bounds: &LaneBounds) -> Arc<Self> {
         let signals = Arc::<Signals>::default();
@@ -139,33 +122,18 @@ impl DataLane {
         trace: Option<&TraceContext>,
         then: impl FnOnce(Header<'_>, &mut Vec<u8>) -> R,
     ) -> Result<R, EncodeError> {
-        let mut scratch = SCRATCH.take().unwrap_or_default();
-        scratch.payload.clear();
-        let Scratch { payload, asked, fields } = &mut *scratch;
-        let encoded =
-            asked.collect(|| wire::scope(wire, || encode(payload, self.bulk.bytes_max())));
-        fields.clear();
-        asked.put_fields(fields);
-        if let Some(stamp) = Stamp::current() {
-            frame::put_stamp(fields, stamp);
-        }
-        self.put_trace(fields, trace, |fields| {
-            Header { asks: &asked.ids, fields }.bytes_max() + payload.len()
-        });
-        let header = Header { asks: &asked.ids, fields };
-        let result = match encoded {
-            Ok(()) => Ok(then(header, payload)),
-            Err(why) => {
-                self.roll_back(&asked.ids);
-                Err(why)
+        let encode =
+            |payload: &mut Vec<u8>| wire::scope(wire, || encode(payload, self.bulk.bytes_max()));
+        Draft::write(encode, |Draft { payload, asks, fields, .. }, encoded| {
+            encoded.inspect_err(|_| self.roll_back(asks))?;
+            if let Some(stamp) = Stamp::current() {
+                frame::put_stamp(fields, stamp);
             }
-        };
-        asked.clear();
-        if payload.capacity() > SCRATCH_KEPT_BYTES {
-            *payload = Vec::new();
-        }
-        SCRATCH.set(Some(scratch));
-        result
+            self.put_trace(fields, trace, |fields| {
+                Header { asks, fields }.bytes_max() + payload.len()
+            });
+            Ok(then(Header { asks, fields }, payload))
+        })
     }
 
     /// Appends the trace, unless the message fits into a frame only without it.
@@ -465,13 +433,13 @@ impl Wire for DataLane {
 
     fn expect_answer(&self, pending: Arc<dyn Pending>) -> Result<u64, WireError> {
         let too_many = WireError::TooManyAsks { max: ASKS_MAX };
-        EncodedAsks::with_current(|asked| {
-            if asked.ids.len() == ASKS_PER_MESSAGE_MAX {
+        Draft::with_current(|draft| {
+            if draft.asks.len() == ASKS_PER_MESSAGE_MAX {
                 return Err(WireError::TooManyAsks { max: ASKS_PER_MESSAGE_MAX });
             }
             let correlation = self.own_asks.open(pending.clone()).ok_or(too_many)?;
-            asked.ids.push(correlation);
-            asked.deadlines.push(pending.until());
+            draft.asks.push(correlation);
+            draft.deadlines.push(pending.until());
             let lane = self.me.clone();
             pending.on_cancel(Box::new(move || {
                 if let Some(lane) = lane.upgrade()
