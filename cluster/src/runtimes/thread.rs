@@ -1,11 +1,12 @@
 //! A thread with a runtime that the application's load cannot delay.
 
-use std::cell::Cell;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
-use tracing::dispatcher::{self, DefaultGuard, Dispatch};
+use tracing::dispatcher::{self, Dispatch};
 use tracing::subscriber::NoSubscriber;
 use umbel_actors::Backoff;
 
@@ -14,11 +15,6 @@ const STOP_WITHIN: Duration = Duration::from_secs(1);
 
 /// The pauses between two counts of the tasks that are left.
 const COUNTS: Backoff = Backoff::exponential(Duration::from_millis(2), Duration::from_secs(10));
-
-thread_local! {
-    /// The subscriber that this thread has taken over from the application's only thread.
-    static SUBSCRIBER: Cell<Option<DefaultGuard>> = const { Cell::new(None) };
-}
 
 /// A thread with a runtime of its own. Dropping it cancels its tasks.
 #[derive(Debug)]
@@ -43,10 +39,7 @@ impl RuntimeThread {
         builder.worker_threads(1).thread_name(name).enable_all();
         let subscriber = dispatcher::get_default(Dispatch::clone);
         if has_one_thread() && !subscriber.is::<NoSubscriber>() {
-            builder.on_thread_start(move || {
-                SUBSCRIBER.set(Some(dispatcher::set_default(&subscriber)))
-            });
-            builder.on_thread_stop(|| SUBSCRIBER.set(None));
+            share_subscriber(&mut builder, subscriber);
         }
         let runtime = builder.build().inspect_err(|why| {
             tracing::warn!(target: "umbel", name, %why, "cannot start a thread: busy actors can delay its work");
@@ -82,6 +75,16 @@ impl Drop for RuntimeThread {
             runtime.shutdown_background();
         }
     }
+}
+
+/// Makes `subscriber` the default of each thread of the runtime. A guard must be dropped on its own thread.
+fn share_subscriber(builder: &mut Builder, subscriber: Dispatch) {
+    let guards = Arc::new(Mutex::new(Vec::new()));
+    let started = guards.clone();
+    builder.on_thread_start(move || {
+        started.lock().push((thread::current().id(), dispatcher::set_default(&subscriber)));
+    });
+    builder.on_thread_stop(move || guards.lock().retain(|(id, _)| *id != thread::current().id()));
 }
 
 fn has_one_thread() -> bool {
