@@ -10,6 +10,7 @@ use umbel_testkit::cluster::patient;
 use umbel_testkit::{clock, size};
 
 use super::{SOON, Traffic, authority, issue, last_error, link, pair, start, until};
+use crate::echo::{Echo, EchoRef};
 
 const AGE_MAX: Duration = Duration::from_secs(600);
 /// The age at which both ends want to replace a connection.
@@ -63,9 +64,14 @@ async fn connections_are_replaced_at_the_request_of_the_accepting_node() {
     let b = start(issue(&shop, "b"), &[&a], patient()).await;
     assert!(b.wait_for_peers(1, SOON).await && a.wait_for_peers(1, SOON).await);
     let first = link(&b, &a).await;
+    a.register("echo", &a.system().start(Echo).await.unwrap()).await.unwrap();
+    let echo = EchoRef::of(b.resolve_within(SOON, "echo").await.unwrap());
     for round in 1..=2 {
         clock::jump(OLD).await;
         until("b replaces what a finds old", async || b.renewals() >= 2 * round).await;
+        // An ask behind a watch uses both lanes, so `a` has its new connections before the next jump.
+        let _watch = echo.watch();
+        echo.say(round).within(SOON).await.unwrap();
         assert_eq!(link(&a, &b).await, first);
     }
 }
