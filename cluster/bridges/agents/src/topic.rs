@@ -25,7 +25,7 @@ pub(crate) struct Topic {
     published: AtomicU64,
 }
 
-/// A publication. A sealed one has no sender, and its envelope as the text, so that earlier releases report it.
+/// A publication. A sealed one has no sender, and its envelope as the text.
 #[derive(Clone, Message, Serialize, Deserialize)]
 #[message(remote, name = "umbel.AgentPublication")]
 struct Posted(Publication);

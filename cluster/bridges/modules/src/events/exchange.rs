@@ -2,7 +2,7 @@
 //!
 //! Each node reads them from a topic with its own name. A question follows the events on the same
 //! link, so its answer accounts for them. No state outlasts a question, and a lost one is repeated.
-//! A node of an earlier release has no such topic, and is not waited for.
+//! A node without such a topic is not waited for.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
