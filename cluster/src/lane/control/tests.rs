@@ -1,6 +1,6 @@
 use umbel_protocol::{
     Change, Ended, Entry, EntryKey, Health, Incarnation, InterestMessage, Lane, Load, NodeId,
-    Reason, RegistryMessage,
+    Reason, RegistryMessage, Topic,
 };
 
 use super::*;
