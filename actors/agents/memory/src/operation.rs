@@ -7,6 +7,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use umbel_database::__private::begin_long_operation;
 use umbel_database::sqlx::{self, AnyConnection, AssertSqlSafe, Connection, Executor, Row};
 use umbel_database::{Database, DatabaseKind, OperationError, Transaction};
 
@@ -46,20 +47,16 @@ pub(crate) async fn fetch<T>(
     Ok(backend.watch(work(&mut transaction)).await.ok_or_else(|| no_answer(database))??)
 }
 
-/// Begins a transaction with the settings of `Database::transact`, except for its limit on the wait for a lock.
+/// Begins a transaction, and finds the process that runs it.
 async fn begin(database: &Database) -> Fallible<(Transaction, Backend<'_>)> {
     let within = database.options().operation_within;
-    let begun = timeout(within.max(database.options().acquire_within), database.begin()).await;
+    let begun =
+        timeout(within.max(database.options().acquire_within), begin_long_operation(database))
+            .await;
     let mut transaction =
         begun.map_err(|_| no_answer(database))?.map_err(OperationError::Acquire)?;
-    let idle_ms = (within / 3).min(LIMIT_MAX).as_millis().max(1);
-    let settings = format!(
-        "SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-         SET LOCAL idle_in_transaction_session_timeout = {idle_ms};
-         SELECT pg_backend_pid(), (extract(epoch FROM now()) * 1e6)::bigint,
-             CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END"
-    );
-    let rows = timeout(within, transaction.fetch_all(AssertSqlSafe(settings))).await;
+    let backend = "SELECT pg_backend_pid(), (extract(epoch FROM now()) * 1e6)::bigint";
+    let rows = timeout(within, transaction.fetch_all(backend)).await;
     let rows = rows.map_err(|_| no_answer(database))?.map_err(OperationError::Failed)?;
     let row = rows.first().ok_or(OperationError::Failed(sqlx::Error::RowNotFound))?;
     Ok((transaction, Backend { database, pid: row.try_get(0)?, began_micros: row.try_get(1)? }))

@@ -138,3 +138,9 @@ pub use options::{Ahead, DatabaseOptions};
 pub use sqlx;
 pub use transaction::Transaction;
 pub use url::{DatabaseKind, DatabaseUrl, UrlError};
+
+/// Items for Umbel's own crates. They can change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::operation::begin_long_operation;
+}

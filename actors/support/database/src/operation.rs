@@ -12,7 +12,7 @@ use crate::driver::Driver;
 use crate::driver_error;
 use crate::options::millis;
 use crate::run_refusal::RunRefusal;
-use crate::transaction::Begun;
+use crate::transaction::{Begun, Transaction};
 use crate::url::DatabaseKind;
 
 /// Error returned by [`Database::transact`] and [`Database::run`]. A write can have taken effect
@@ -111,7 +111,7 @@ impl Database {
     ) -> Result<T, E> {
         let waited = self.options().operation_within;
         let (statement, permit) = match self.kind() {
-            DatabaseKind::Postgres => (begin_operation(waited), None),
+            DatabaseKind::Postgres => (begin_operation(waited, Some(waited / 3 * 2)), None),
             DatabaseKind::Sqlite => self.beginning().await.map_err(OperationError::Acquire)?,
         };
         let (loan, permits) =
@@ -192,6 +192,13 @@ impl Database {
     }
 }
 
+/// Begins a transaction on PostgreSQL with the settings of [`Database::transact`], for work without a fixed deadline.
+/// Only [`lock_within`](crate::DatabaseOptions::lock_within) limits its wait for a lock.
+pub async fn begin_long_operation(database: &Database) -> Result<Transaction, AcquireError> {
+    let options = database.options();
+    database.begin_with(begin_operation(options.operation_within, options.lock_within), None).await
+}
+
 /// Describes what a failed operation has left in the database.
 fn effect_of(why: &sqlx::Error) -> &'static str {
     if RunRefusal::is_in(why) {
@@ -206,11 +213,14 @@ fn effect_of(why: &sqlx::Error) -> &'static str {
 /// A vanished holder loses a lock before its waiters give up. They give up before their deadline,
 /// so that their error names the cause. All levels of `synchronous_commit` but `off` wait for the
 /// server's disk, and are kept.
-fn begin_operation(within: Duration) -> String {
-    let (idle, lock) = (millis(within / 3), millis(within / 3 * 2));
+fn begin_operation(within: Duration, lock_within: Option<Duration>) -> String {
+    let idle = millis(within / 3);
+    let lock = lock_within
+        .map(|it| format!("SET LOCAL lock_timeout = {}; ", millis(it)))
+        .unwrap_or_default();
     format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED; \
-         SET LOCAL idle_in_transaction_session_timeout = {idle}; SET LOCAL lock_timeout = {lock}; \
+         SET LOCAL idle_in_transaction_session_timeout = {idle}; {lock}\
          SELECT set_config('synchronous_commit', 'on', true) \
          WHERE current_setting('synchronous_commit') = 'off'"
     )
