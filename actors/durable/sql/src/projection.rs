@@ -8,6 +8,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use umbel_actors::Backoff;
+use umbel_database::__private::has_ended_early;
 use umbel_database::sqlx::{self, AnyConnection, PgConnection, PgPool};
 use umbel_database::{AcquireError, OperationError};
 use umbel_derive::DebugAsDisplay;
@@ -307,9 +308,7 @@ impl SqlStore {
             Ok(()) => {}
             Err(Undone::Closure(why)) => return Err(ProjectError::Failed(why)),
             // A savepoint of the closure has ended the transaction, which is no outage to wait for.
-            Err(Undone::Database(OperationError::Unknown(
-                why @ sqlx::Error::InvalidArgument(_),
-            ))) => {
+            Err(Undone::Database(OperationError::Unknown(why))) if has_ended_early(&why) => {
                 return Err(ProjectError::Failed(why.into()));
             }
             // The program's pool leads to other tables.

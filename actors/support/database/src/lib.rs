@@ -143,4 +143,5 @@ pub use url::{DatabaseKind, DatabaseUrl, UrlError};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::operation::begin_long_operation;
+    pub use crate::transaction::has_ended_early;
 }

@@ -145,3 +145,9 @@ impl<D: Driver> Drop for Begun<D> {
         }
     }
 }
+
+/// Returns whether the cause of an unknown outcome of `transact` is a savepoint that has ended its transaction.
+#[must_use]
+pub fn has_ended_early(cause: &sqlx::Error) -> bool {
+    matches!(cause, sqlx::Error::InvalidArgument(_))
+}
