@@ -36,6 +36,6 @@ pub mod site;
 #[cfg(feature = "supervision")]
 pub mod supervision;
 
-pub use polling::{holds_within, until};
+pub use polling::{cancel_after, holds_within, until};
 pub use process::ran_in_own_process;
 pub use scope::{size, skip};

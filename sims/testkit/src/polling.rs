@@ -1,5 +1,8 @@
-//! The wait for a condition that has no event.
+//! The wait for a condition that has no event, and the cancellation of a future.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -32,6 +35,17 @@ pub async fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> b
         }
     });
     waited.await.is_ok()
+}
+
+/// Drops a future after this number of polls, or when it is ready.
+pub async fn cancel_after(mut polls: usize, future: impl Future) {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        polls -= 1;
+        let is_done = future.as_mut().poll(context).is_ready() || polls == 0;
+        if is_done { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
 }
 
 async fn pause(began: Instant) {

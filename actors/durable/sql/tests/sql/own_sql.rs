@@ -1,7 +1,5 @@
 //! A program's own SQL beside the store: indexes, messages in its transactions, and projections.
 
-use std::future::poll_fn;
-use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -68,14 +66,8 @@ on!(sqlite, postgres, pgbouncer: a_turn_after_a_cancelled_begin_is_committed);
 async fn a_turn_after_a_cancelled_begin_is_committed(site: &Site) {
     let store = site.open().await;
     let bank = Bank::start(&store).await;
-    for (accounts, mut polls) in (1..=20).zip((1..5).cycle()) {
-        let mut begin = Box::pin(store.database().pool().begin());
-        poll_fn(move |context| {
-            polls -= 1;
-            let is_done = begin.as_mut().poll(context).is_ready() || polls == 0;
-            if is_done { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
+    for (accounts, polls) in (1..=20).zip((1..5).cycle()) {
+        umbel_testkit::cancel_after(polls, store.database().pool().begin()).await;
         assert_eq!(bank.accounts.get(accounts.to_string()).deposit(1).await, Ok(1));
         assert_eq!(site.number("SELECT count(*) FROM umbel_state").await, accounts);
     }

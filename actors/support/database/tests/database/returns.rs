@@ -1,14 +1,12 @@
 //! Tests of connections that return to the pool inside a transaction.
 
-use std::future::poll_fn;
-use std::pin::pin;
-use std::task::Poll;
 use std::time::Duration;
 
 use tokio::task::yield_now;
 use tokio::time::timeout;
 use umbel_database::sqlx::{Connection, Error, Executor, Row};
 use umbel_database::{Database, DatabaseKind, OperationError};
+use umbel_testkit::cancel_after;
 use umbel_testkit::postgres::Server;
 
 use crate::support::Fixture;
@@ -96,17 +94,6 @@ async fn assert_commits(database: &Database) {
     let mut transaction = database.begin().await.unwrap();
     transaction.execute("DELETE FROM paid").await.unwrap();
     transaction.commit().await.unwrap();
-}
-
-/// Drops a future after this number of polls, or when it is ready.
-async fn cancel_after(mut polls: usize, future: impl Future) {
-    let mut future = pin!(future);
-    poll_fn(|context| {
-        polls -= 1;
-        let is_done = future.as_mut().poll(context).is_ready() || polls == 0;
-        if is_done { Poll::Ready(()) } else { Poll::Pending }
-    })
-    .await;
 }
 
 async fn a_write_after_a_cancelled_begin_is_committed(url: String) {
