@@ -54,8 +54,6 @@ pub struct Listing {
     pub path: ActorPath,
     /// The actor.
     pub actor: Imported,
-    /// True if a refusal from its node proves that the request was not handled.
-    pub refusals_are_exact: bool,
 }
 
 /// The purpose for which an instance is chosen.

@@ -94,7 +94,7 @@ impl Attempt {
 
     /// Returns whether a request that was sent may be sent again after a refusal.
     pub(super) fn may_be_repeated(&self) -> bool {
-        self.instance.refusals_are_exact
+        !self.is_local()
     }
 
     /// Records that the attempt has failed, and prepares the next one. Returns an error if there is none.

@@ -14,7 +14,6 @@ use crate::wire::ActorPath;
 /// An actor that has a name.
 pub(crate) struct Instance {
     pub(super) path: ActorPath,
-    pub(crate) refusals_are_exact: bool,
     pub(crate) actor: Endpoint,
     answers: AtomicU64,
     /// Set while `avoidance` records a failure, so that most answers take no lock.
@@ -25,10 +24,10 @@ pub(crate) struct Instance {
 impl Instance {
     /// Returns `None` if the actor has ended.
     pub(super) fn new(listing: Listing) -> Option<Arc<Self>> {
-        let Listing { path, actor, refusals_are_exact } = listing;
+        let Listing { path, actor } = listing;
         let actor = Endpoint::new(&path, actor)?;
         let (answers, is_suspected, avoidance) = Default::default();
-        Some(Arc::new(Self { path, refusals_are_exact, actor, answers, is_suspected, avoidance }))
+        Some(Arc::new(Self { path, actor, answers, is_suspected, avoidance }))
     }
 
     /// Returns the name of the actor's node, and the actor's id. A local actor keeps both when its

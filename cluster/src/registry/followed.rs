@@ -134,7 +134,6 @@ impl Directory for Lookup {
                 actor,
             },
             actor: context.import_from(node, actor),
-            refusals_are_exact: context.is_linked(node),
         };
         context.with_registry(|registry| {
             let mut found = registry.find(&self.query.clone().whatever_health());

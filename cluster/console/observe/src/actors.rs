@@ -25,13 +25,8 @@ const WATCHED_FOR: Duration = Duration::from_secs(10);
 const STEP_MAX: Duration = Duration::from_millis(1);
 
 /// The types of Umbel's own actors begin with one of these.
-const OWN: [&str; 4] = [
-    "umbel_cluster::",
-    "umbel_ractor_cluster::",
-    "umbel_ownership::holding::inbox::",
-    // The same actor on a node of an earlier release.
-    "umbel_ownership::inbox::",
-];
+const OWN: [&str; 3] =
+    ["umbel_cluster::", "umbel_ractor_cluster::", "umbel_ownership::holding::inbox::"];
 
 /// Number of types whose past rates are kept.
 const CHARTS_MAX: usize = 64;
