@@ -1,4 +1,4 @@
-//! Refusals with a reason.
+//! Refusals with a reason, and kinds that a node lacks.
 
 use serde_json::json;
 use umbel_agents::*;
