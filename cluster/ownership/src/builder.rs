@@ -172,10 +172,10 @@ impl OwnershipBuilder {
         Self { start_within, ..self }
     }
 
-    /// Limits the [format](Ownership::format) that this node announces, as if it were of an earlier release. Less than 1
+    /// Limits the [format](Ownership::format) that this node announces. Less than 1
     /// counts as 1. Default: the newest one, 2.
     ///
-    /// Use this on the first nodes of a new cluster that older nodes will join later than in its first minute.
+    /// The format is not raised beyond this limit while the node is in the cluster, so an earlier release can open its data.
     pub fn format_max(self, format: u8) -> Self {
         Self { format_max: format.clamp(1, FORMAT_MAX), ..self }
     }
@@ -276,11 +276,6 @@ impl OwnershipBuilder {
             }
             let _ = started.send(());
             shared.links.update(|status| status.has_started = true);
-            for peer in
-                shared.node.linked().iter().filter(|it| !shared.links.reaches(it.name.as_str()))
-            {
-                tracing::warn!(target: "umbel", %peer, "a node is too old for ownership: it reaches only plain actors");
-            }
             Ok(Ownership::new(shared))
         })
     }
@@ -365,7 +360,7 @@ fn missing_voters(shared: &Shared, may_form: bool) -> String {
     if let Some(outage @ Outage::Yielded(_)) = shared.outage() {
         return format!("this node has {outage}");
     }
-    let (linked, present) = (shared.node.linked(), shared.links.present());
+    let present = shared.links.present();
     let is_formed = present.values().any(|status| status.has_log || status.group.is_some());
     let trouble = |voter: &NodeName| {
         let trouble = match present.get(voter) {
@@ -374,7 +369,6 @@ fn missing_voters(shared: &Shared, may_form: bool) -> String {
             Some(_) => return None,
             None if shared.links.refused().contains(voter) => "lacks the format of the table",
             None if shared.links.reaches(voter.as_str()) => "has not started its ownership",
-            None if linked.iter().any(|peer| peer.name == *voter) => "is too old for ownership",
             None => "is not linked",
         };
         Some(format!("voter {voter} {trouble}"))

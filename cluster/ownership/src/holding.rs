@@ -31,7 +31,6 @@ use self::census::Census;
 use crate::clean_up::on_drop;
 use crate::holding::shared::{Shared, State};
 use crate::probe::Safeguard;
-use crate::table::compat::Version;
 
 /// Maximum number of loans that a node announces. Its status must fit into a packet.
 const LENDING_MAX: usize = 1024;
@@ -45,7 +44,7 @@ const BACKOFF: Duration = Duration::from_millis(500);
 /// The entities that the previous holder of a shard has sent ahead, encoded.
 #[derive(Default)]
 pub(crate) struct Transfer {
-    /// From a node of an older release: states, each with its key.
+    /// States in the bare form of [`Handoff::States`](inbox::Handoff::States).
     pub(crate) states: Vec<Vec<u8>>,
     pub(crate) records: Vec<Vec<u8>>,
 }
@@ -84,10 +83,6 @@ pub(crate) enum Fate {
 pub(crate) struct Successor {
     pub(crate) session: SessionId,
     pub(crate) enrolment: Enrolment,
-    /// False for a node of an older release, which knows neither hand-off records nor loans.
-    pub(crate) is_current: bool,
-    /// False for a node that reads states by order only in their bare form, without a layout.
-    pub(crate) checks_layouts: bool,
 }
 
 /// A grant that this node holds.
@@ -224,8 +219,8 @@ impl Holding {
         orders.wait_for(|order| *order != Order::Run).await.map_or(Order::Close, |order| *order)
     }
 
-    /// Returns the next holder, unless its session has ended. Waits until the deadline for one that is
-    /// not present: a node that has just started can be linked with the leader long before all others.
+    /// Returns the next holder, unless its session has ended or it is not linked. Waits until the deadline for one that
+    /// is not present: a node that has just started can be linked with the leader long before all others.
     pub(crate) async fn successor(&self, moving: Move, deadline: Instant) -> Option<Successor> {
         let is_known = self.shared.until(|state| {
             let session = state.table.sessions().get(&moving.to);
@@ -234,9 +229,8 @@ impl Holding {
         let _ = timeout_at(deadline, is_known).await;
         let enrolment =
             self.shared.state.lock().table.sessions().get(&moving.to)?.enrolment.clone();
-        let is_current = self.shared.links.is_current(&enrolment.node.name);
-        let checks_layouts = self.shared.links.version(&enrolment.node.name) >= Version::V3;
-        Some(Successor { session: moving.to, enrolment, is_current, checks_layouts })
+        let is_linked = self.shared.links.reaches(enrolment.node.name.as_str());
+        is_linked.then_some(Successor { session: moving.to, enrolment })
     }
 
     /// Waits until the previous holder can run no entity of this shard any more, and announces the loan

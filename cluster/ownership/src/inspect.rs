@@ -127,7 +127,7 @@ fn old_format(nodes: &[NodeName], format: u8) -> Option<Trouble> {
     (!nodes.is_empty()).then(|| Trouble {
         rule: "old_format",
         title: format!("The ownership refuses {names}."),
-        cause: "A node of an earlier release has started after the format of the table was raised.",
+        cause: "A node of an earlier release, or with `format_max`, has started after the format of the table was raised.",
         evidence: format!("The table has format {format}, which is missing on {names}."),
         consequence: "Such a node does not vote, and neither runs nor reaches owned actors.",
         next: "Upgrade it. The format cannot be lowered.",

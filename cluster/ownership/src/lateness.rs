@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use umbel_grants::{Purpose, SessionId};
 
 use crate::holding::shared::Shared;
-use crate::table::compat::Version;
 
 /// Keeps the other nodes informed of the state of this node's application.
 pub(crate) async fn announce(shared: &Shared) {
@@ -27,12 +26,8 @@ pub(crate) async fn announce(shared: &Shared) {
 /// Returns whether a hung node keeps its session: it holds rows, and its end would help none of them.
 pub(crate) fn keeps_session(shared: &Shared, session: SessionId) -> bool {
     let stalled = shared.links.stalled();
-    let is_known_to_leader = shared.links.read(|roster| {
-        roster.leader().is_none_or(|(path, _)| {
-            path.node == shared.links.me
-                || (path.via.is_none() && roster.version(&path.node) >= Version::V3)
-        })
-    });
+    let is_known_to_leader =
+        shared.links.read(|roster| roster.leader().is_none_or(|(path, _)| path.via.is_none()));
     let table = &shared.state.lock().table;
     let takers: BTreeSet<_> = (table.sessions().iter())
         .filter(|(id, it)| **id != session && !it.is_clerk() && !stalled.contains_key(id))

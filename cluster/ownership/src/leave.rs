@@ -66,21 +66,12 @@ async fn move_all(shared: &Shared, within: Duration) {
 async fn give_up_vote(shared: &Shared) {
     let links = &shared.links;
     if links.own().disk.is_some() {
-        tokio::select! {
-            biased;
-            () = shared.until(|_| has_old_leader(shared).then_some(())) => {}
-            _ = links.retry(|| Request::Dismiss) => {}
-        }
+        // A refusal means that the leader counts this node as absent.
+        let _ = links.retry(|| Request::Dismiss).await;
     } else if shared.log.is_some() {
         let may_go = || links.own().leads.is_none() || !has_successor(shared);
         let _ = timeout(ELECTION, shared.until(|_| may_go().then_some(()))).await;
     }
-}
-
-/// Returns whether the leader is one that dismisses no node: an older one, or one behind a relay.
-fn has_old_leader(shared: &Shared) -> bool {
-    let leader = shared.links.leader.borrow().clone();
-    leader.is_some_and(|(path, _)| !shared.links.is_current(&path.node))
 }
 
 /// Logs the consequence if the voters have no majority without the nodes that leave.
@@ -108,9 +99,7 @@ async fn give_up_everything(shared: &Shared) {
     let links = &shared.links;
     let Some(session) = shared.state.lock().session() else { return };
     let Ok(index) = links.decide(Command::Drain { session }).await else { return };
-    shared
-        .until(|it| (it.table.index() >= index && !has_moves(shared, it, session)).then_some(()))
-        .await;
+    shared.until(|it| (it.table.index() >= index && !has_moves(it, session)).then_some(())).await;
     stop_actors(shared).await;
     shared.close_routes(Stage::Closing);
     // If this node leads, the next holders need it to open their rows without an election.
@@ -119,12 +108,6 @@ async fn give_up_everything(shared: &Shared) {
     shared.close_routes(Stage::Closed);
     links.update(|status| status.is_leaving = true);
     let _ = links.decide(Command::Close { session }).await;
-    if shared.is_dev() && has_old_leader(shared) {
-        // The disk ends with this node, and such a leader only now looks for another voter.
-        let votes = || links.status_of_leader().is_some_and(|it| it.voters.contains(&links.me));
-        let others_stay = || links.present().values().any(|status| !status.is_leaving);
-        shared.until(|_| (!votes() || !others_stay()).then_some(())).await;
-    }
 }
 
 async fn stop_actors(shared: &Shared) {
@@ -140,14 +123,13 @@ async fn poll(shared: &Shared, holds: impl Fn(&State) -> bool) {
 }
 
 /// Returns whether rows will still move from or to a session.
-fn has_moves(shared: &Shared, State { table, runners, .. }: &State, session: SessionId) -> bool {
+fn has_moves(State { table, runners, .. }: &State, session: SessionId) -> bool {
     table.rows().iter().any(|(key, row)| {
         let Some(grant) = row.grant else { return false };
         let will_move =
             || grant.moving.is_some() || (row.outlives_its_node() && table.is_offered(row));
-        // A shard with jobs brings no state, and may take an hour to come. An older holder needs a loan.
-        let is_awaited =
-            || shared.links.has_older() || !runners.jobs.contains_key(key.name.as_str());
+        // A shard with jobs brings no state, and may take an hour to come.
+        let is_awaited = || !runners.jobs.contains_key(key.name.as_str());
         grant.moving.is_some_and(|moving| moving.to == session && is_awaited())
             || (grant.session == session && will_move())
     })

@@ -11,7 +11,6 @@ use crate::holding::inbox::{self, Handoff};
 use crate::holding::jobs::Jobs;
 use crate::holding::routes::Stage;
 use crate::ownership::Ownership;
-use crate::table::compat::Version;
 
 /// The node that still holds a shard whose move has begun.
 #[derive(Debug)]
@@ -27,10 +26,8 @@ impl MovingHolder {
         let (shared, key) = entities.row(shard);
         let state = shared.state.lock();
         let (node, grant) = state.table.holder(&key)?;
-        let answers = grant.moving.is_some()
-            && state.routes.stage != Stage::Closed
-            && shared.links.has(node)
-            && shared.links.version(&node.name) >= Version::V3;
+        let answers =
+            grant.moving.is_some() && state.routes.stage != Stage::Closed && shared.links.has(node);
         let session = state.table.sessions().get(&grant.session).filter(|_| answers)?;
         Some(Self { inbox: inbox::of(&shared.node, &session.enrolment)?, name: key.name })
     }

@@ -28,9 +28,6 @@ const OPEN_WITHIN: Duration = Duration::from_secs(2);
 
 const LATE: &str = "it was not handed over in time, and may run on this node until it is";
 
-const OLDER_LEADER: &str = "they still run on this node, because a leader of an earlier release \
-    cannot move them away: upgrade all nodes";
-
 /// Withdraws the offer of a kind, and waits until its rows have moved or stopped. Returns the losses.
 ///
 /// The withdrawal goes on after `until`, and if the future is dropped.
@@ -58,17 +55,11 @@ pub(crate) async fn withdraw(shared: &Shared, kind: &Kind, until: Instant) -> Ve
     let known = lost_elsewhere();
     let ran_in = Some(shared.state.lock()).filter(|it| runs(it, kind)).and_then(|it| it.session());
     shared.changed.send_replace(());
-    let ended = poll(shared, |state| {
-        let is_older = shared.leader_knows_withdrawals() == Some(false);
-        if !runs(state, kind) && (is_older || is_complete(state, kind)) {
-            return Some(None);
-        }
-        let stays =
-            is_older && has_states && !is_on_offer(state, kind) && has_taker(&state.table, kind);
-        stays.then_some(Some(OLDER_LEADER))
-    });
-    let ended = timeout_at(until, ended).await;
-    let mut causes = Vec::from_iter(ended.unwrap_or(Some(LATE)));
+    let ended = poll(shared, |state| (!is_used(state, kind)).then_some(()));
+    let mut causes = Vec::new();
+    if timeout_at(until, ended).await.is_err() {
+        causes.push(LATE);
+    }
     if let (Some(jobs), Kind::Entities(_, shards)) = (&jobs, kind) {
         let released = join_all((0..*shards).map(|shard| jobs.release(shard, until)));
         if !timeout(CANCEL_WITHIN, released).await.is_ok_and(|it| !it.contains(&false)) {
@@ -153,14 +144,13 @@ fn runs(state: &State, kind: &Kind) -> bool {
 
 /// Stops the actors of a kind that cannot move, and returns the command that it needs next.
 fn step(shared: &Shared, state: &mut State, session: SessionId, kind: &Kind) -> Option<Command> {
-    let Some(withdrawn) = state.runners.withdrawn.get(kind) else {
+    if !state.runners.withdrawn.contains_key(kind) {
         return state.table.end_of_withdrawal(session, kind).or_else(|| restart(state, kind));
-    };
+    }
     if is_on_offer(state, kind) {
         return Some(Command::withdraw(session, kind));
     }
-    let is_older = shared.leader_knows_withdrawals() == Some(false);
-    if !has_taker(&state.table, kind) || (is_older && withdrawn.runner.is_none()) {
+    if !has_taker(&state.table, kind) {
         state.holdings.as_ref()?.stop(kind);
     }
     release_runner(shared, state, kind);

@@ -10,7 +10,6 @@ use umbel_grants::{Command, Grants, Kind, Refusal, Session, SessionId};
 
 use crate::holding::shared::{Shared, State};
 use crate::probe::Safeguard;
-use crate::table::compat::Version;
 
 const FILE: &str = "ownership.session";
 
@@ -100,9 +99,10 @@ fn may_have_loans(shared: &Shared, table: &Grants, lender: SessionId) -> bool {
     let may_borrow = |(id, session): (&SessionId, &Session)| {
         let node = &session.enrolment.node;
         let has_no_loan = shared.links.read(|roster| {
-            let counts_loans = roster.has(node) && roster.version(&node.name) >= Version::V3;
             let status = roster.status(&node.name);
-            status.is_some_and(|it| it.predecessor == Some(*id) || (counts_loans && it.loans == 0))
+            status.is_some_and(|it| {
+                it.predecessor == Some(*id) || (roster.has(node) && it.loans == 0)
+            })
         });
         *node != me
             && !has_no_loan

@@ -109,13 +109,11 @@ pub(crate) fn states(shared: &Shared) -> Vec<VoterState> {
             _ if removed.contains(node) => VoterRole::Removed,
             _ => VoterRole::Spare,
         };
-        // An older node does not announce whether it has caught up.
-        let can_lag = role == VoterRole::Voter && links.is_current(node);
         let health = match present.get(node) {
             None => VoterHealth::Away,
             Some(Status { disk: None, .. }) => VoterHealth::NoDisk,
             Some(it) if it.leaves() => VoterHealth::Leaving,
-            Some(it) if can_lag && !it.is_caught_up => VoterHealth::Behind,
+            Some(it) if role == VoterRole::Voter && !it.is_caught_up => VoterHealth::Behind,
             Some(_) => VoterHealth::Healthy,
         };
         VoterState { node: node.to_string(), role, health }

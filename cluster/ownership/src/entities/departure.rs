@@ -25,7 +25,7 @@ use super::instance::{Hook, Instance, Outcome, Parting, Turn};
 use super::key::{AnyKey, SharedKey};
 use super::losses::Losses;
 use super::method::Method;
-use super::migration::{Migration, Reader, Step, Way};
+use super::migration::{Migration, Step, Way};
 use super::queue::Queue;
 use super::router::{HeldShard, Request};
 use super::shard::{Activity, Migrating, Shard};
@@ -42,8 +42,6 @@ const TRANSFERS_MAX: usize = 256;
 
 /// Time in which the next holder must confirm the late entities, after the time for their turns.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
-
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 const TOO_SLOW: &str = "its turn did not end in the time for a move";
 
@@ -74,7 +72,7 @@ impl Departure {
         Arc::new(Self { host, permit: shard.permit.clone(), shard: shard.number, losses })
     }
 
-    /// Hands the entities to a node of this release. The late ones follow in the background. `unsaved`
+    /// Hands the entities to the next holder. The late ones follow in the background. `unsaved`
     /// has the starts and stops that the store of keys lacks. Returns whether that node has them now.
     pub(super) async fn hand_over(
         self: Arc<Self>,
@@ -83,8 +81,7 @@ impl Departure {
         entities: Vec<Migrating>,
         unsaved: Vec<(SharedKey, bool)>,
     ) -> bool {
-        let reader = if next.checks_layouts { Reader::WithLayout } else { Reader::Bare };
-        let mut migration = Migration::new(self.host.codec, reader);
+        let mut migration = Migration::new(self.host.codec);
         for (key, runs) in unsaved {
             migration.add_unsaved(&*key, runs);
         }
@@ -99,9 +96,6 @@ impl Departure {
         let mut step = migration.first_step();
         loop {
             let has_succeeded = match step {
-                Step::SendStates(states) => {
-                    self.confirm(states.len(), inbox::send_states(holding, next, states).await)
-                }
                 Step::SendRecords { records, entities } => {
                     self.confirm(entities, inbox::send_records(holding, next, records).await)
                 }
@@ -144,32 +138,23 @@ impl Departure {
         None
     }
 
-    /// Ends the entities before their shard is released. Their states go to `next`, if that is a node
-    /// of an older release.
+    /// Ends the entities of a shard that no node takes, before it is released.
     pub(super) async fn end(
         self: Arc<Self>,
-        holding: &Holding,
         why: Parting,
-        next: Option<&Successor>,
         entities: Vec<Migrating>,
         deadline: Instant,
     ) {
         self.losses.expect(entities.len());
         let late = entities.into_iter().map(|entity| self.part(entity, why)).collect();
-        let mut states = Vec::new();
         for (key, Parted { entity, snapshot }) in self.finish(late, deadline).await {
             let why = DeadLetterReason::Timer("no node can take the timers of its entity");
             self.host.report(&*key, snapshot.timers.len(), why);
-            match entity.and_then(|entity| entity.write_bare()) {
-                Some(Ok(state)) => states.push(state),
-                Some(Err(why)) => self.losses.explain(Some(&*key), why),
-                None => self.losses.spare(1),
+            if !entity.is_some_and(|entity| entity.has_state_to_move()) {
+                self.losses.spare(1);
             }
         }
-        let Some(next) = next else {
-            return self.losses.explain(None, "the next holder has ended");
-        };
-        self.confirm(states.len(), inbox::send_states(holding, next, states).await);
+        self.losses.explain(None, "the next holder has ended, or is not linked");
     }
 
     /// Returns the entities whose last turns end before the deadline. Their time begins anew at a thaw.
@@ -247,7 +232,8 @@ impl Departure {
         mut queue: Option<Queue>,
     ) {
         let (codec, router) = (self.host.codec, &self.host.router);
-        let copy = codec.encode(Record::Entity(key, &snapshot)).filter(|_| !snapshot.is_empty());
+        let copy =
+            if snapshot.is_empty() { None } else { codec.encode(Record::Entity(key, &snapshot)) };
         let connect = |(path, actor, epoch)| (router.connect)(path, actor, self.shard, epoch);
         while let Some(next) = loan.worker().await.and_then(connect) {
             let sent = self.transfer(&*next, key, snapshot, queue.take()).await;
@@ -260,7 +246,7 @@ impl Departure {
                 return;
             };
             snapshot = again;
-            sleep(RETRY_INTERVAL).await;
+            sleep(inbox::RETRY_INTERVAL).await;
         }
         self.losses.explain(Some(key), "the next holder has ended");
     }

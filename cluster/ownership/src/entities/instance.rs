@@ -30,8 +30,8 @@ pub(super) trait Instance: Any + Send {
     /// Encodes the state. Returns `None` if states do not move.
     fn write(&self) -> Option<Result<String, String>>;
 
-    /// Encodes the key and the state in the bare form. Returns `None` if states do not move.
-    fn write_bare(&self) -> Option<Result<Vec<u8>, String>>;
+    /// Returns whether the entity has started, and states move.
+    fn has_state_to_move(&self) -> bool;
 
     /// Decodes the state.
     fn read(&mut self, state: &str) -> Result<(), String>;

@@ -16,7 +16,7 @@ use super::message;
 use super::scheduler::Call;
 use super::snapshot::Snapshot;
 
-/// The bit that marks a [`Notice`] in the encoded number of a shard. Older nodes get none.
+/// The bit that marks a [`Notice`] in the encoded number of a shard.
 const NOTICE: u16 = 1 << 15;
 
 /// A message to a worker. Its traits are written by hand, because the derive has no generic

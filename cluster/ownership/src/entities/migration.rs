@@ -5,25 +5,15 @@ use std::mem::take;
 
 use super::key::AnyKey;
 use super::snapshot::{Codec, Record, Snapshot};
-use super::state;
 
 /// The move of the entities of one shard. It takes all entities first, and then returns its steps.
 pub(super) struct Migration {
     codec: Codec,
-    reader: Reader,
-    states: Vec<Vec<u8>>,
     records: Vec<Vec<u8>>,
     /// Number of records that have a snapshot.
     ahead: usize,
     has_late: bool,
     phase: Phase,
-}
-
-/// The form in which the next holder reads a state by order.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reader {
-    WithLayout,
-    Bare,
 }
 
 /// The way in which an entity moves that has finished its last turn.
@@ -39,8 +29,6 @@ pub(super) enum Way {
 /// An action of the previous holder.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Send states in the bare form.
-    SendStates(Vec<Vec<u8>>),
     /// Send the records, which move so many entities.
     SendRecords { records: Vec<Vec<u8>>, entities: usize },
     /// Take a loan. With it, the late entities follow in the background.
@@ -54,23 +42,14 @@ pub(super) enum Step {
 /// The step that is in progress.
 #[derive(Clone, Copy)]
 enum Phase {
-    States,
     Records,
     Loan,
     Last { has_records: bool },
 }
 
 impl Migration {
-    pub(super) fn new(codec: Codec, reader: Reader) -> Self {
-        Self {
-            codec,
-            reader,
-            states: Vec::new(),
-            records: Vec::new(),
-            ahead: 0,
-            has_late: false,
-            phase: Phase::States,
-        }
+    pub(super) fn new(codec: Codec) -> Self {
+        Self { codec, records: Vec::new(), ahead: 0, has_late: false, phase: Phase::Records }
     }
 
     /// Adds a start or a stop that the store of keys lacks.
@@ -88,12 +67,6 @@ impl Migration {
     pub(super) fn add(&mut self, key: &dyn AnyKey, snapshot: &Snapshot) -> Way {
         if snapshot.is_empty() {
             Way::Nothing
-        } else if self.reader == Reader::Bare
-            && snapshot.timers.is_empty()
-            && let Some(state) = snapshot.state.as_ref().and_then(|it| state::bare(key, it))
-        {
-            self.states.push(state);
-            Way::Ahead
         } else if let Some(record) = self.codec.encode(Record::Entity(key, snapshot)) {
             self.records.push(record);
             self.ahead += 1;
@@ -105,7 +78,7 @@ impl Migration {
     }
 
     pub(super) fn first_step(&mut self) -> Step {
-        Step::SendStates(take(&mut self.states))
+        Step::SendRecords { records: take(&mut self.records), entities: self.ahead }
     }
 
     /// Returns the step that follows the success or the failure of the last one.
@@ -113,10 +86,6 @@ impl Migration {
         let release = |has_records| (Phase::Last { has_records }, Step::Release { has_records });
         let abandon = |has_records| (Phase::Last { has_records }, Step::Abandon);
         let (phase, step) = match self.phase {
-            Phase::States => {
-                let records = take(&mut self.records);
-                (Phase::Records, Step::SendRecords { records, entities: self.ahead })
-            }
             Phase::Records if !self.has_late => release(has_succeeded),
             Phase::Records if has_succeeded => (Phase::Loan, Step::Borrow),
             // Without the records, the next holder would start a late entity a second time.

@@ -180,7 +180,7 @@ impl Router {
         self.shared.runtime.spawn(self.gates.clone().watch(hash, Box::new(probe)));
     }
 
-    /// Waits until an entity's queue has room. Returns `None` if no holder of this release answers.
+    /// Waits until an entity's queue has room. Returns `None` if no holder answers.
     async fn probe(self, key: SharedKey, hash: u64, gate: Arc<Gate>) -> Option<Room> {
         let shared = &self.shared;
         let shard = self.shard(hash);
@@ -200,10 +200,7 @@ impl Router {
             });
             let (node, actor, epoch) = timeout_at(until, holder).await.ok()??;
             let (path, actor) = shared.node.import(&node, actor);
-            if shared.links.status(&node.name).is_some() && !shared.links.is_current(&node.name) {
-                return None;
-            }
-            if shared.links.is_current(&node.name)
+            if shared.links.reaches(node.name.as_str())
                 && let Some(held) = (self.connect)(path, actor, shard, epoch)
             {
                 let since = Instant::now();

@@ -16,6 +16,7 @@ use umbel_actors::__private::owned::Lease;
 use umbel_actors::wire::Deliver;
 use umbel_grants::Name;
 
+use super::arrival;
 use super::census::Ledger;
 use super::departure::Departure;
 use super::executor::Executor;
@@ -28,7 +29,6 @@ use super::scheduler::{Call, Scheduler};
 use super::settings::Settings;
 use super::shard::Shard;
 use super::snapshot::Codec;
-use super::{arrival, state};
 use crate::holding::census::Census;
 use crate::holding::shared::Shared;
 use crate::holding::{AnyFamily, Fate, Holding, Lapse, Order, Outcome, Runner, Transfer};
@@ -43,9 +43,6 @@ const REVIVALS: (usize, Duration) = (100, Duration::from_millis(10));
 
 /// Interval at which a shard that must drain checks whether its entities are still busy.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(5);
-
-/// Number of entities from which a shard concludes how its states travel.
-const SAMPLE_SIZE: usize = 64;
 
 const WORKER_ENDED: &str = "its worker has ended";
 
@@ -162,20 +159,18 @@ impl ShardRunner {
         opened.await?;
         // The worker takes this message when all entities have arrived.
         open.call(|_| ()).await?;
-        let ordered =
-            async { matches!(holding.next_order().await, Order::Move(_)).then(Instant::now) };
         let shared = &holding.shared;
         let jobs = shared.jobs(&holding.key.name).filter(|_| !shared.omits(Safeguard::LoanCheck));
         let serve = async {
             // In this order, the leader knows of a loan before it may move the shard again.
-            let (arrived, deadline, moves_since) =
-                tokio::join!(biased; open.await_late(), holding.serve(actor.id()), ordered);
+            let (arrived, deadline) =
+                tokio::join!(biased; open.await_late(), holding.serve(actor.id()));
             arrived?;
-            let Some(jobs) = &jobs else { return Ok::<_, String>((deadline, moves_since)) };
+            let Some(jobs) = &jobs else { return Ok::<_, String>(deadline) };
             holding.finish_jobs(&**jobs).await;
-            Ok((after(shared.move_within), None))
+            Ok(after(shared.move_within))
         };
-        let (deadline, moves_since) = tokio::select! {
+        let deadline = tokio::select! {
             biased;
             exit = actor.watch() => return Err(format!("{WORKER_ENDED}: {exit}")),
             Err(why) = open.remember(seed) => return Err(why),
@@ -190,12 +185,6 @@ impl ShardRunner {
             return open.close(Order::Stop, deadline).await.map(|()| Fate::Stopped);
         }
         open.close(order, deadline).await?;
-        if moves_since.is_some_and(|it| it.elapsed() > shared.request_timeout())
-            && shared.links.has_older()
-        {
-            holding
-                .report_loss("it took long, so older nodes may have dropped the tells that waited");
-        }
         Ok(Fate::Released)
     }
 
@@ -262,17 +251,12 @@ impl OpenShard<'_> {
             }
             _ => (Parting::Leaving, None),
         };
-        let lender = next.as_ref().filter(|next| next.is_current);
         let deadline = match why {
             Parting::Moving => deadline,
             _ => self.runner.settings().finish_by(&holding.shared),
         };
-        // A node of an earlier release takes a state by order only ahead of its shard.
-        let must_drain = match lender {
-            Some(next) => !next.checks_layouts && self.with(moves_by_order).await?,
-            None => true,
-        };
-        while must_drain
+        // Without a next holder, the queues cannot move.
+        while next.is_none()
             && Instant::now() + STOP_TIME_MIN < deadline
             && !self.with(|shard, _| shard.is_drained()).await?
         {
@@ -283,14 +267,14 @@ impl OpenShard<'_> {
             Some((Departure::new(worker.host().clone(), &shard), entities))
         });
         let (departure, entities) = closed.await?.ok_or(WORKER_ENDED)?;
-        if let Some(next) = lender {
+        if let Some(next) = &next {
             let unsaved = self.unsaved.as_deref().map(Unsaved::all).unwrap_or_default();
             if departure.hand_over(holding, next, entities, unsaved).await {
                 return Ok(());
             }
         } else {
             let deadline = deadline.max(after(STOP_TIME_MIN));
-            departure.end(holding, why, next.as_ref(), entities, deadline).await;
+            departure.end(why, entities, deadline).await;
         }
         if timeout_at(deadline.max(after(STOP_TIME_MIN)), self.save()).await.is_err() {
             tracing::error!(
@@ -395,16 +379,4 @@ async fn call_in<R: Send + 'static>(
     let (reply, answer) = oneshot::channel();
     worker.send(Box::new(|worker| drop(reply.send(call(worker))))).await;
     answer.await.map_err(|_| WORKER_ENDED.to_owned())
-}
-
-/// Returns whether a sample of the idle entities has a state that travels by order.
-fn moves_by_order(shard: &mut Shard, executor: &mut Executor) -> bool {
-    let mut places = 0..SAMPLE_SIZE;
-    let sample =
-        executor.idle.extract(shard.number, shard.epoch, &mut |_, _| places.next().is_some());
-    let found = sample.iter().filter_map(|it| it.write()?.ok()).any(|it| state::is_by_order(&it));
-    for entity in sample {
-        executor.idle.insert(shard.number, entity, executor.clock);
-    }
-    found
 }

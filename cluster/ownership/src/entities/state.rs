@@ -14,7 +14,7 @@ use umbel_actors::codec;
 use umbel_actors::supervision::__private::contained;
 
 use super::encoding::{self, VALUE_BYTES_MAX, guarded};
-use super::key::{AnyKey, Key};
+use super::key::Key;
 
 /// The beginning of a state by order, with the version of its format. No RON begins like this.
 ///
@@ -31,8 +31,7 @@ const OTHER_LAYOUT: &str =
 pub(super) struct StateCodec<K, E> {
     pub(super) write: fn(&E) -> Result<String, String>,
     pub(super) read: fn(&str) -> Result<E, String>,
-    /// The bare form by order, which nodes of all releases know.
-    pub(super) write_bare: fn(&K, &E) -> Result<Vec<u8>, String>,
+    /// Reads the bare form of [`Handoff::States`](crate::holding::inbox::Handoff::States).
     pub(super) read_bare: ReadBare<K, E>,
 }
 
@@ -44,21 +43,9 @@ impl<K: Key, E: Serialize + DeserializeOwned> StateCodec<K, E> {
             // Both functions drop copies of the state, and the user's `Drop` may panic.
             write: |state| guarded(|| write(state)),
             read: |text| guarded(|| read(text)),
-            write_bare: |key, state| encoding::encode(&(key, state)),
             read_bare: encoding::decode,
         }
     }
-}
-
-/// Returns whether an encoded state travels by order.
-pub(super) fn is_by_order(state: &str) -> bool {
-    state.starts_with(BY_ORDER)
-}
-
-/// Converts a state that travels by order to the bare form, which begins with its key.
-pub(super) fn bare(key: &dyn AnyKey, state: &str) -> Option<Vec<u8>> {
-    let (_, bytes, _) = split(state)?;
-    Some([key.encode().ok()?, bytes].concat())
 }
 
 fn write<T: Serialize + DeserializeOwned>(state: &T) -> Result<String, String> {

@@ -25,7 +25,6 @@ use crate::clean_up::on_drop;
 use crate::error::{NotOffered, OwnershipError};
 use crate::holding::shared::Shared;
 use crate::log::shared::LogError;
-use crate::table::compat::Version;
 use crate::table::packet::{Lookup, Packet, Path, Report, Stage};
 use crate::table::replicated::AnyCommand;
 
@@ -323,8 +322,7 @@ async fn look_up(shared: &Shared, node: &NodeName, kind: &Kind, mark: i64) -> Op
 
 /// Returns whether a node is present and can be asked without a session, which it lacks during an outage.
 fn answers_lookups(shared: &Shared, node: &NodeName) -> bool {
-    shared.links.version(node) >= Version::V3
-        && shared.links.status(node).is_some_and(|it| !it.leaves())
+    shared.links.status(node).is_some_and(|it| !it.leaves())
 }
 
 /// Returns the result of a call of the database, or `None` during an outage.

@@ -23,7 +23,8 @@ const PART_BYTES: usize = 64 << 10;
 /// Time in which the next holder must answer. Its application may be busy, and a move without its answer loses the states.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Pause before a message of a move is sent again.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Encoded states. The fingerprint of [`Handoff`] covers this name, so earlier releases depend on it.
 type States = Vec<Vec<u8>>;
@@ -36,6 +37,8 @@ pub(crate) enum Handoff {
         epoch: u64,
         from: NodeName,
     },
+    /// States in the *bare form*: a key and a state by position. Only release 0.1.1 sends them, to a next holder
+    /// whose status it has not heard in time.
     States {
         key: Key,
         epoch: u64,
@@ -68,7 +71,7 @@ pub(crate) enum Handoff {
         key: Key,
         opening: Opening,
     },
-    /// A request to a shard that waits for its [jobs](crate::holding::jobs). Older nodes are not asked.
+    /// A request to a shard that waits for its [jobs](crate::holding::jobs).
     #[message(since = "jobs")]
     Call {
         name: Name,
@@ -177,22 +180,11 @@ pub(crate) fn send_opening(holding: &Holding, actor: u64) {
     let opening = Opening { session: *session, epoch: *epoch, actor };
     let inboxes: Vec<_> = (shared.state.lock().table.sessions().values())
         .filter(|it| shared.links.has(&it.enrolment.node))
-        .filter(|it| shared.links.is_current(&it.enrolment.node.name))
         .filter_map(|it| of(&shared.node, &it.enrolment))
         .collect();
     for inbox in inboxes {
         let _ = inbox.try_tell(Handoff::Opening { key: key.clone(), opening });
     }
-}
-
-/// Sends the states of a shard to a next holder of an older release.
-pub(crate) async fn send_states(
-    holding: &Holding,
-    next: &Successor,
-    states: Vec<Vec<u8>>,
-) -> Result<(), AskError> {
-    let part = |key, epoch, states, reply| Handoff::States { key, epoch, states, reply };
-    send_in_parts(holding, next, states, part).await
 }
 
 /// Sends the hand-off records of a shard to its next holder.
@@ -201,26 +193,21 @@ pub(crate) async fn send_records(
     next: &Successor,
     records: Vec<Vec<u8>>,
 ) -> Result<(), AskError> {
-    let part = |key, epoch, parcels, reply| Handoff::Parcels { key, epoch, parcels, reply };
-    send_in_parts(holding, next, records, part).await
-}
-
-async fn send_in_parts(
-    holding: &Holding,
-    next: &Successor,
-    items: Vec<Vec<u8>>,
-    part: fn(Key, u64, Vec<Vec<u8>>, Reply<()>) -> Handoff,
-) -> Result<(), AskError> {
     let inbox = of(&holding.shared.node, &next.enrolment).ok_or(AskError::NoSuchActor)?;
-    let mut rest = items.into_iter().peekable();
+    let mut rest = records.into_iter().peekable();
     while rest.peek().is_some() {
-        let (mut items, mut bytes) = (Vec::new(), 0);
-        while let Some(item) = rest.next_if(|_| bytes < PART_BYTES) {
-            bytes += item.len() + 1;
-            items.push(item);
+        let (mut parcels, mut bytes) = (Vec::new(), 0);
+        while let Some(record) = rest.next_if(|_| bytes < PART_BYTES) {
+            bytes += record.len() + 1;
+            parcels.push(record);
         }
         let (key, epoch) = (holding.key.clone(), holding.epoch);
-        let ask = inbox.ask_within(ANSWER_TIMEOUT, |reply| part(key, epoch, items, reply));
+        let ask = inbox.ask_within(ANSWER_TIMEOUT, |reply| Handoff::Parcels {
+            key,
+            epoch,
+            parcels,
+            reply,
+        });
         while_enrolled(&holding.shared, next.session, ask).await?;
     }
     Ok(())
@@ -241,19 +228,4 @@ pub(crate) async fn while_enrolled(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The definition at commit 9655c8e. It never changes.
-    #[derive(Message, Serialize, Deserialize)]
-    #[message(remote, name = "umbel.Handoff")]
-    enum Released {
-        Marker { key: Key, epoch: u64, from: NodeName },
-        States { key: Key, epoch: u64, states: States, reply: Reply<()> },
-    }
-
-    #[test]
-    fn a_handoff_has_the_fingerprint_that_earlier_releases_expect() {
-        assert_eq!(Handoff::FINGERPRINT, Released::FINGERPRINT);
-    }
-}
+mod tests;

@@ -13,9 +13,6 @@ use umbel_grants::Name;
 use crate::holding::shared::Shared;
 use crate::holding::{Holding, Order};
 
-/// The time for jobs beside nodes of earlier releases, whose calls wait for the whole move.
-const BESIDE_OLDER: Duration = Duration::from_secs(5);
-
 pub(crate) const CANCELLED: &str = "turns were cancelled, because they did not end in time";
 
 /// The work on this node that the shards of some entities stand for.
@@ -58,7 +55,6 @@ impl Holding {
         let shared = &self.shared;
         let shard = self.key.shard.unwrap_or_default();
         let order = self.next_order().await;
-        let moves = matches!(order, Order::Move(_));
         let unlimited = async {
             if order == Order::Close {
                 // A job may call any other shard, and no other node takes this one.
@@ -73,14 +69,9 @@ impl Holding {
             sleep_until(until).await;
             jobs.release(shard, until).await
         };
-        let beside_older = async {
-            shared.until(|_| shared.links.has_older().then_some(())).await;
-            jobs.release(shard, after(BESIDE_OLDER)).await
-        };
         let has_finished = tokio::select! {
             biased;
             it = in_leave => it,
-            it = beside_older, if moves => it,
             it = unlimited => it,
         };
         if !has_finished {

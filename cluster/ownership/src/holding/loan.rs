@@ -113,7 +113,7 @@ impl Loan {
         Some(loan)
     }
 
-    /// Renews the loan on the data lane, which lenders of all releases answer. Returns when the lender has
+    /// Renews the loan on the data lane, beside the [`renewals`]. Returns when the lender has
     /// confirmed nothing on either lane for a lease. The turns are frozen while the lender is. For
     /// entities that cannot be frozen, this returns at the end of the loan.
     pub(crate) async fn keep(&self) {

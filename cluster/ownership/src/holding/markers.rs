@@ -42,8 +42,7 @@ pub(super) async fn wait(holding: &Holding, moving: Move) -> Instant {
             is_overdue && state.leave_until.is_some_and(|it| it <= held_up_at);
         let must_leave = state.skips_busy_senders;
         drop(state);
-        // An older node drops the tells that it holds back if a move takes long.
-        if must_leave || (is_overdue && shared.links.has_older()) || began.elapsed() >= WAIT_MAX {
+        if must_leave || began.elapsed() >= WAIT_MAX {
             holding.report_loss("a node was busy, so its last messages may have come too late");
             break;
         }

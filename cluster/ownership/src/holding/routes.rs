@@ -41,7 +41,7 @@ pub(crate) enum Stage {
 pub(crate) struct Target {
     pub(crate) key: Key,
     /// The index that created the row of a claimed or spawned actor. `None` stands for any row with the
-    /// key: for singletons and shards, and in the addresses that nodes of earlier releases send.
+    /// key: for singletons and shards.
     pub(crate) created: Option<u64>,
 }
 

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use umbel_grants::{Command, Ending, Grant, Kind};
 
-use crate::holding::shared::{Runners, Shared};
+use crate::holding::shared::Runners;
 use crate::holding::{Fate, Holding, Outcome, Runner, Transfer};
-use crate::table::compat::Version;
 
 /// An id that no actor has.
 const NO_ACTOR: u64 = u64::MAX;
@@ -38,15 +37,6 @@ impl Runners {
     }
 }
 
-impl Shared {
-    /// Returns whether the leader follows withdrawals. That is unknown without a leader, and behind a relay.
-    pub(crate) fn leader_knows_withdrawals(&self) -> Option<bool> {
-        let (path, _) = self.links.leader.borrow().clone()?;
-        let is_new = path.node == self.links.me || self.links.version(&path.node) >= Version::V3;
-        path.via.is_none().then_some(is_new)
-    }
-}
-
 impl Declining {
     async fn give_back(&self, holding: &Holding) {
         let Holding { shared, key, row, session, epoch, .. } = holding;
@@ -57,12 +47,13 @@ impl Declining {
             let opened = Command::Opened { key: key.clone(), epoch: *epoch, actor: NO_ACTOR };
             let _ = tokio::join!(biased; holding.loan_ended(), shared.links.report(opened));
         }
-        // Any earlier end would only bring the same grant again.
+        // Until the table has the withdrawal, a plain end would only bring the same grant again. A full table
+        // refuses the withdrawal, so this node chooses the next holder.
         let next = shared.until(|state| {
             let table = &state.table;
-            let is_followed = table.has_withdrawn(*session, &self.0)
-                && (table.format() > 1 || shared.leader_knows_withdrawals() == Some(true));
-            if is_followed || !state.runners.withdrawn.contains_key(&self.0) {
+            if table.has_withdrawn(*session, &self.0)
+                || !state.runners.withdrawn.contains_key(&self.0)
+            {
                 return Some(None);
             }
             let takers: Vec<_> = (table.sessions().iter())
@@ -73,11 +64,7 @@ impl Declining {
             Some(Some(takers[usize::from(key.shard.unwrap_or(0)).checked_rem(takers.len())?]))
         });
         let Some(next) = next.await else { return };
-        tracing::warn!(
-            target: "umbel", name = %key,
-            "this node passes on a grant for a kind that it has unloaded: upgrade all nodes"
-        );
-        // After a failure, an older leader avoids this node. It could still choose another one that has withdrawn.
+        // After a failure, the leader avoids this node.
         let ending = Ending::Failed { at: shared.node.system().clock().now() };
         let ended = shared.links.report(Command::Ended { key: key.clone(), epoch: *epoch, ending });
         let assigned = shared.links.report(Command::Assign { key: key.clone(), session: next });

@@ -19,7 +19,7 @@ impl Leader<'_> {
         responsive: &mut BTreeSet<SessionId>,
     ) -> BTreeSet<SessionId> {
         let mut suspects = self.links.suspects.borrow().clone();
-        // A relay of an earlier release hears the node, and does not announce that.
+        // A node that renews through a relay runs, also if that relay is no witness.
         suspects.retain(|id| {
             !responsive.contains(id)
                 || !self.clients.lock().is_relayed(&table.sessions()[id].enrolment.node.name)

@@ -99,9 +99,7 @@ impl<'a> Seats<'a> {
         });
         // After a recovery, the log of any earlier voter can conflict with the group's.
         let is_clean = |node: &NodeName, status: &Status| {
-            status.floor == floor
-                || status.disk == voters.get(node).copied()
-                || (!status.has_log && !self.links.is_current(node))
+            status.floor == floor || status.disk == voters.get(node).copied()
         };
         for (node, status) in self.links.present() {
             if status.group == Some(self.leader.leader_epoch.group) && is_clean(&node, &status) {
@@ -145,9 +143,9 @@ impl<'a> Seats<'a> {
     /// Returns the voter that is best suited to lead. A voter that was tried comes after the others.
     fn best_of(&self, voters: Voters, attempts: &BTreeMap<u64, u32>) -> Option<(NodeName, u64)> {
         let followers = self.quorum.followers();
-        voters.into_iter().min_by_key(|(node, id)| {
+        voters.into_iter().min_by_key(|(_, id)| {
             let lag = followers.iter().find(|it| it.voter.id == *id).map(|it| it.lag);
-            (attempts.get(id), !self.links.is_current(node), lag.unwrap_or(u64::MAX))
+            (attempts.get(id), lag.unwrap_or(u64::MAX))
         })
     }
 

@@ -68,9 +68,7 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
                     watch.suspect(head);
                 }
                 let mut candidate = candidate(shared, index, head.as_ref());
-                if newest.as_ref().is_some_and(|(index, _)| {
-                    comparison::peer_may_run(shared, *index, head.as_ref())
-                }) {
+                if newest.is_some() && comparison::any_node_runs(shared) {
                     // A running node leads first, so that this one can compare its log.
                     candidate.rank = usize::MAX;
                 }

@@ -320,7 +320,7 @@ impl<T: Table> Quorum<T> {
         change::run(&self.raft, &self.log_end, nodes(voters)).await
     }
 
-    /// Hands the lead to the voter with the id `to`, which may be of an earlier release. Returns when
+    /// Hands the lead to the voter with the id `to`. Returns when
     /// it leads, after four times the [`election_timeout`] at most. Commands wait meanwhile.
     ///
     /// This voter stops leading before the call returns. If the call is dropped then, the voters elect

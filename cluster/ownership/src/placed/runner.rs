@@ -82,10 +82,7 @@ impl<M: RemoteMessage> ActorRunner<M> {
         let (actor, events) = started?;
         let wound_down = async {
             let usual = holding.serve(actor.id).await;
-            // An older node drops the tells that it holds back if a move takes long.
-            let has_older = shared.links.has_older();
-            let deadline =
-                if shared.is_move_within_set || has_older { usual } else { shared.extend(usual) };
+            let deadline = if shared.is_move_within_set { usual } else { shared.extend(usual) };
             grant.depart(deadline - STOP_TIME_MIN, deadline);
             // Local senders can keep an open mailbox busy for ever, so any further time is for the drain.
             let since = Instant::now();

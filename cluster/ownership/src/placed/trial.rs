@@ -1,6 +1,6 @@
 //! The trial of a spawned actor's [arguments](super::arguments) on a node that offers its kind.
 //!
-//! Plain arguments keep the bytes that older nodes read, so this works in every format of the table.
+//! Plain arguments keep their bytes, so this works in every format of the table.
 
 use std::time::Duration;
 
@@ -14,7 +14,6 @@ use umbel_protocol::NodeId;
 
 use crate::error::OwnershipError;
 use crate::holding::shared::Shared;
-use crate::table::compat::Version;
 use crate::table::packet::{Answer, Packet, Path, Trial};
 use crate::table::requests::RETRY_INTERVAL;
 
@@ -79,13 +78,7 @@ async fn needs_names(shared: &Shared, kind: &Kind, plain: &[u8], named: &[u8]) -
         if nodes.is_empty() {
             return None;
         }
-        // The version of a node is known only when it is present.
         nodes.retain(|it| links.has(it));
-        let (nodes, older): (Vec<_>, Vec<_>) =
-            nodes.into_iter().partition(|it| links.version(&it.name) >= Version::V3);
-        if nodes.is_empty() && !older.is_empty() {
-            return Some(false);
-        }
         let mut answers: FuturesUnordered<_> = nodes.into_iter().take(ASKED_MAX).map(ask).collect();
         while let Ok(Some(answer)) = timeout(ANSWER_TIMEOUT, answers.next()).await {
             match answer {

@@ -1,7 +1,39 @@
-//! The code that only older nodes and tables of format 1 need. Nothing is added here.
+//! The writing of notes into a table of format 1.
 
-mod notes;
-mod status;
+use umbel_grants::{Command, Refusal, SessionId, Setting};
 
-pub(crate) use self::notes::put_note;
-pub(crate) use self::status::{StatusV1, StatusV2, Version};
+use crate::log::quorum::Recovery;
+use crate::log::quorum::format::encode;
+use crate::table::links::Links;
+use crate::table::replicated::Replicated;
+
+impl Links {
+    /// Makes one attempt to write a note that the table lacks.
+    pub(crate) async fn write_note(&self, name: &str, value: &[u8]) -> Result<(), Refusal> {
+        let session = SessionId(self.decide(Command::enrol_clerk()).await?);
+        let write = async {
+            for command in Command::write_note(session, name, value)? {
+                self.decide(command).await?;
+            }
+            Ok(())
+        };
+        let written = write.await;
+        // A refusal means that the session has ended.
+        let _ = self.decide(Command::Close { session }).await;
+        written
+    }
+}
+
+/// Replaces a note in the table of a stopped voter, if that has room.
+pub(crate) fn put_note(recovery: &mut Recovery<Replicated>, setting: &Setting) {
+    let (name, value) = setting.note();
+    let erasure = recovery.table().grants.erasure(&name);
+    for command in erasure.into_iter().chain([Command::enrol_clerk()]) {
+        recovery.execute(&encode(&command));
+    }
+    let session = SessionId(recovery.index());
+    let commands = value.and_then(|value| Command::write_note(session, &name, &value).ok());
+    for command in commands.into_iter().flatten().chain([Command::Close { session }]) {
+        recovery.execute(&encode(&command));
+    }
+}

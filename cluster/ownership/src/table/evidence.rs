@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use umbel_grants::SessionId;
 use umbel_protocol::{NodeId, NodeName};
 
-use crate::table::compat::Version;
 use crate::table::packet::Absence;
 use crate::table::roster::Roster;
 
@@ -77,7 +76,6 @@ impl Evidence {
             unheard.push((*id, own));
             let mut witnesses = roster.statuses().filter(|(peer, status)| {
                 hears(peer)
-                    && roster.version(peer) >= Version::V3
                     && status.group == roster.own.group
                     // A starting peer without a table misses no session. Its index is announced late.
                     && (status.index > 0 || status.session.is_some())

@@ -13,7 +13,6 @@ use umbel_protocol::{NodeId, NodeName};
 
 use crate::log::quorum::format::{decode, encode, encode_as};
 use crate::log::quorum::{Quorum, Wire};
-use crate::table::compat::Version;
 use crate::table::packet::{
     Answer, LeaderEpoch, Lookup, Packet, Path, Relayed, Renewal, Renewed, Report, Request, Status,
     Trial, Update,
@@ -184,22 +183,6 @@ impl Links {
         node == self.me.as_str() || node.parse::<NodeName>().is_ok_and(is_linked)
     }
 
-    /// Returns the version of a node. It arrives with each status, and can only rise until the link ends.
-    pub(crate) fn version(&self, node: &NodeName) -> Version {
-        self.roster.lock().version(node)
-    }
-
-    /// Returns whether a node has at least [`Version::V2`].
-    pub(crate) fn is_current(&self, node: &NodeName) -> bool {
-        self.version(node) >= Version::V2
-    }
-
-    /// Returns whether another node is present that lacks [`Version::V3`].
-    pub(crate) fn has_older(&self) -> bool {
-        let roster = self.roster.lock();
-        roster.statuses().any(|(node, _)| *node != self.me && roster.version(node) < Version::V3)
-    }
-
     /// Returns the linked nodes that lack the format of the table.
     pub(crate) fn refused(&self) -> Vec<NodeName> {
         self.roster.lock().refused.keys().cloned().collect()
@@ -270,29 +253,18 @@ impl Links {
         self.handle.read().as_ref().ok_or(PacketError::NotLinked)?.send(&peer, bytes)
     }
 
-    /// Sends the status of this node to some peers, in each version that can be the newest common one.
+    /// Sends the status of this node to some peers.
     fn announce<'a>(&self, roster: &Roster, peers: impl IntoIterator<Item = &'a NodeId>) {
         if let Some(handle) = &*self.handle.read() {
-            let newest = roster.version(&self.me);
             for peer in peers {
-                let possible = roster.version(&peer.name).min(newest)..=newest;
                 // The next status replaces a lost one.
-                let _ = Version::NEWEST_FIRST
-                    .into_iter()
-                    .filter(|it| possible.contains(it))
-                    .try_for_each(|it| {
-                        handle.send(peer, encode(&it.announcement(roster.own.clone())))
-                    });
+                let _ = handle.send(peer, encode(&Packet::Status(roster.own.clone())));
             }
         }
     }
 
-    fn hear(&self, node: &NodeName, version: Version, status: Status) {
+    fn hear(&self, node: &NodeName, status: Status) {
         let (mut roster, leads) = (self.roster.lock(), status.leads.is_some());
-        if version < roster.version(node) {
-            return;
-        }
-        roster.versions.insert(node.clone(), version);
         if roster.shuts_out(&status) {
             if roster.refuse(Instant::now(), node) {
                 tracing::error!(
@@ -345,11 +317,8 @@ impl Links {
     fn dispatch(&self, from: &Path, packet: Packet) -> Result<(), PacketError> {
         match packet {
             // Only a node's own link shows that it is present.
-            Packet::StatusV1(_) | Packet::StatusV2(_) | Packet::Status(_) if from.via.is_some() => {
-            }
-            Packet::StatusV1(status) => self.hear(&from.node, Version::V1, status.into()),
-            Packet::StatusV2(status) => self.hear(&from.node, Version::V2, status.into()),
-            Packet::Status(status) => self.hear(&from.node, Version::V3, status),
+            Packet::Status(status) if from.via.is_none() => self.hear(&from.node, status),
+            Packet::Status(_) | Packet::RetiredStatusV1 | Packet::RetiredStatusV2 => {}
             Packet::Request { id, .. } if self.refuses(&from.node) => {
                 let answer = Answer::Refused(Refusal::Invalid);
                 return self.send(from, Packet::Answer { id, answer });

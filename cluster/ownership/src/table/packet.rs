@@ -8,13 +8,12 @@ use umbel_grants::{Kind, Name, Refusal, SessionId};
 use umbel_protocol::NodeName;
 
 use crate::log::quorum::format::version_of;
-use crate::table::compat::{StatusV1, StatusV2};
 
-/// A packet from one node to another, or to itself.
+/// A packet from one node to another, or to itself. Its variant is identified by position.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Packet {
-    /// The status of a node of commit 9655c8e.
-    StatusV1(StatusV1),
+    /// A former form of the status, which is dropped. Release 0.1.1 sends it after each `Status`, until it has heard one.
+    RetiredStatusV1,
     Request {
         group: u64,
         id: u64,
@@ -28,34 +27,34 @@ pub(crate) enum Packet {
         group: u64,
         update: Update,
     },
-    /// Asks the leader for an answer. Any other node relays it to its leader. Older nodes drop it.
+    /// Asks the leader for an answer. Any other node relays it to its leader.
     Seek {
         round: u64,
     },
     /// The leader's answer to a seek.
     Found {
         round: u64,
-        status: StatusV1,
+        status: ShortStatus,
     },
-    /// The status of a node of commit 0ac809c.
-    StatusV2(StatusV2),
-    /// The number of states of entities that the sender has lost, while it or the receiver leaves. Older nodes drop it.
+    /// A second former form of the status, which is sent and dropped in the same way.
+    RetiredStatusV2,
+    /// The number of states of entities that the sender has lost, while it or the receiver leaves.
     Lost {
         entities: Name,
         states: u64,
     },
-    /// Asks a node to look for a mark in its database. Older nodes are not asked.
+    /// Asks a node to look for a mark in its database.
     Lookup(Lookup),
     /// The answer to a lookup.
     Report {
         id: u64,
         report: Report,
     },
-    /// The status of a node that announces its formats. Older nodes drop it.
+    /// The status of the sender.
     Status(Status),
-    /// Asks a node which form of some arguments it reads. Older nodes are not asked.
+    /// Asks a node which form of some arguments it reads.
     Trial(Trial),
-    /// Asks a lender for more time. Older nodes are not asked.
+    /// Asks a lender for more time.
     Renewal(Renewal),
     /// The answer to a renewal.
     Renewed {
@@ -94,7 +93,7 @@ pub(crate) struct Renewed {
     pub(crate) time: Duration,
 }
 
-/// A packet on its way through a relay. Older nodes drop it.
+/// A packet on its way through a relay.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Relayed {
     /// Goes from the sender to the relay.
@@ -119,7 +118,7 @@ impl Path {
 
 /// The state of a node, which it announces after each change and once a second.
 ///
-/// The fields after `is_leaving` have their defaults if the node is too old for them, and through a relay.
+/// The fields after `is_leaving` have their defaults if it has come through a relay, as a [`ShortStatus`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
     /// The id of the node's disk, if it has one that works.
@@ -171,9 +170,36 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// Returns whether the node has begun to leave. An older node shows that only at the end.
+    /// Returns whether the node has begun to leave.
     pub(crate) fn leaves(&self) -> bool {
         self.is_leaving || self.is_resigning
+    }
+}
+
+/// The part of its [`Status`] with which a leader answers a seek.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ShortStatus {
+    disk: Option<u64>,
+    has_log: bool,
+    group: Option<u64>,
+    index: u64,
+    leads: Option<LeaderEpoch>,
+    voters: Vec<NodeName>,
+    is_leaving: bool,
+}
+
+impl From<Status> for ShortStatus {
+    fn from(status: Status) -> Self {
+        let Status { disk, has_log, group, index, leads, voters, is_leaving, .. } = status;
+        Self { disk, has_log, group, index, leads, voters, is_leaving }
+    }
+}
+
+impl From<ShortStatus> for Status {
+    fn from(status: ShortStatus) -> Self {
+        let ShortStatus { disk, has_log, group, index, leads, voters, is_leaving } = status;
+        let rest = Self { format_max: 1, ..Self::default() };
+        Self { disk, has_log, group, index, leads, voters, is_leaving, ..rest }
     }
 }
 
@@ -203,9 +229,9 @@ pub(crate) enum Request {
     Index,
     /// Asks for all updates of the table after this index. It has no answer.
     Follow(u64),
-    /// Asks whether the sender, which leaves, may go. Older leaders drop it.
+    /// Asks whether the sender, which leaves, may go.
     Dismiss,
-    /// Asks the leader to hand the lead to this voter, or to any. Older leaders drop it.
+    /// Asks the leader to hand the lead to this voter, or to any.
     Abdicate(Option<NodeName>),
 }
 

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use umbel_grants::{FORMAT_MAX, SESSIONS_MAX};
 use umbel_protocol::{NodeId, NodeName};
 
-use crate::table::compat::Version;
 use crate::table::packet::{Absence, LeaderEpoch, Path, Status};
 
 /// Time without a status after which a node counts as absent.
@@ -24,8 +23,6 @@ pub(crate) struct Roster {
     pub(crate) own: Status,
     /// The linked nodes that can carry packets.
     pub(crate) linked: BTreeMap<NodeName, NodeId>,
-    /// The version of this node, and the newest one that each linked node has announced.
-    pub(crate) versions: BTreeMap<NodeName, Version>,
     heard: BTreeMap<NodeName, (Instant, Status)>,
     /// The time of the last status of each node that lacks the format of the table. These nodes count as absent.
     pub(crate) refused: BTreeMap<NodeName, Instant>,
@@ -69,26 +66,8 @@ pub(crate) enum Outage {
 impl Roster {
     pub(crate) fn new(me: NodeName) -> Self {
         let (own, linked, heard, lost, best, detour, last_leader, recovery) = Default::default();
-        let versions = BTreeMap::from([(me.clone(), Version::NEWEST_FIRST[0])]);
         let refused = BTreeMap::new();
-        Self {
-            me,
-            own,
-            linked,
-            versions,
-            heard,
-            refused,
-            lost,
-            best,
-            detour,
-            last_leader,
-            recovery,
-        }
-    }
-
-    /// Returns the version of a node, or the oldest one if the node has not announced any.
-    pub(crate) fn version(&self, node: &NodeName) -> Version {
-        self.versions.get(node).copied().unwrap_or_default()
+        Self { me, own, linked, heard, refused, lost, best, detour, last_leader, recovery }
     }
 
     /// Returns the status of each node that is present, including this one.
@@ -162,7 +141,7 @@ impl Roster {
         self.refused.insert(node.clone(), now).is_none()
     }
 
-    /// Records a link. Another incarnation of a node may be of another release.
+    /// Records a link, and forgets any other incarnation of the node.
     pub(crate) fn link(&mut self, peer: &NodeId) {
         if let Some(earlier) = self.linked.get(&peer.name).filter(|it| *it != peer).cloned() {
             self.unlink(&earlier);
@@ -174,7 +153,6 @@ impl Roster {
     pub(crate) fn unlink(&mut self, peer: &NodeId) {
         if self.linked.get(&peer.name) == Some(peer) {
             self.linked.remove(&peer.name);
-            self.versions.remove(&peer.name);
             self.heard.remove(&peer.name);
             self.refused.remove(&peer.name);
             self.lose(peer.clone());

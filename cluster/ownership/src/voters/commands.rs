@@ -45,10 +45,8 @@ pub enum VoterError {
     /// This node reaches no leader of the voters. Nothing was changed.
     #[error("this node reaches no leader of the voters (`umbel status` names the cause)")]
     NoQuorum,
-    /// The leader is of an older release, or this node reaches it only by a relay. Nothing was changed.
-    #[error(
-        "the leader {0} is too old for this, or not linked with this node: upgrade it, or ask there"
-    )]
+    /// This node reaches the leader only by a relay. Nothing was changed.
+    #[error("the leader {0} is not linked with this node: ask there")]
     OldLeader(String),
     /// The table has no room for the change. The voters were not changed.
     #[error("the table is full: stop an actor first")]
@@ -175,7 +173,7 @@ struct Nodes {
 impl Nodes {
     fn of(shared: &Shared) -> Result<Self, VoterError> {
         let (path, _) = shared.links.leader.borrow().clone().ok_or(VoterError::NoQuorum)?;
-        if !shared.links.is_current(&path.node) {
+        if !shared.links.reaches(path.node.as_str()) {
             return Err(VoterError::OldLeader(path.node.to_string()));
         }
         Ok(Self { leader: path.node, states: states(shared) })

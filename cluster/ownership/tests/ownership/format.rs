@@ -8,8 +8,8 @@ use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 use tokio::time::sleep;
+use tracing::Dispatch;
 use tracing::subscriber::{NoSubscriber, set_default};
-use tracing::{Dispatch, Level};
 use umbel_actors::System;
 use umbel_actors::storage::{Journal, JournalOptions};
 use umbel_cluster::{Extension, Node, NodeId, Observe, Permission};
@@ -35,6 +35,15 @@ async fn versions(fleet: &Fleet, name: char) -> BTreeSet<u8> {
         .await
         .unwrap();
     versions
+}
+
+/// Writes the log of this thread to a file, until the second value is dropped.
+fn record_log() -> (NamedTempFile, impl Sized) {
+    // With a single subscriber, a thread of another test could switch a log statement off.
+    let second = Dispatch::new(NoSubscriber::new());
+    let file = NamedTempFile::new().unwrap();
+    let log = tracing_subscriber::fmt().with_ansi(false).with_writer(file.reopen().unwrap());
+    (file, (set_default(log.finish()), second))
 }
 
 async fn offer(owned: &Ownership, number: usize) -> Result<(), OwnershipError> {
@@ -85,8 +94,7 @@ async fn a_raise_is_refused_while_a_voter_or_a_node_with_a_lease_is_away() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_raise_that_stays_in_a_journal_says_so() {
-    let (file, _second) = (NamedTempFile::new().unwrap(), Dispatch::new(NoSubscriber::new()));
-    let _log = set_default(tracing_subscriber::fmt().with_writer(file.reopen().unwrap()).finish());
+    let (file, _recording) = record_log();
     let mut fleet = Fleet::of("abc").await;
     let leader = fleet.leader().await;
     let owned = fleet.on(leader).clone();
@@ -197,15 +205,13 @@ impl Extension for Packets {
 
 #[tokio::test(start_paused = true)]
 async fn an_older_node_in_the_seat_of_a_voter_gets_no_raise_that_it_could_skip_and_is_reported() {
-    /// The first status of a node of commit 0ac809c, and its request for the index.
-    const STATUS: [u8; 17] = [1, 6, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    /// The first status of a node that has only format 1, and its request for the index.
+    const STATUS: [u8; 27] =
+        [1, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     const REQUEST: [u8; 5] = [1, 1, 0, 9, 2];
     const REFUSAL: [u8; 5] = [1, 2, 9, 1, 5];
 
-    // With a single subscriber, a thread of another test could switch a log statement off.
-    let (file, _second) = (NamedTempFile::new().unwrap(), Dispatch::new(NoSubscriber::new()));
-    let log = tracing_subscriber::fmt().with_ansi(false).with_max_level(Level::ERROR);
-    let _log = set_default(log.with_writer(file.reopen().unwrap()).finish());
+    let (file, _recording) = record_log();
     let mut fleet = Fleet::of("abc").await;
     fleet.on('a').raise_format(2).await.unwrap();
     fleet.crash("c").await;

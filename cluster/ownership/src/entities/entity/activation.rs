@@ -160,9 +160,8 @@ impl<E: AsyncEntity> Instance for Activation<E> {
         Some((codec.write)(self.state.as_ref()?))
     }
 
-    fn write_bare(&self) -> Option<Result<Vec<u8>, String>> {
-        let codec = self.environment.options.codec.as_ref()?;
-        Some((codec.write_bare)(&self.key, self.state.as_ref()?))
+    fn has_state_to_move(&self) -> bool {
+        self.state.is_some() && self.environment.options.codec.is_some()
     }
 
     fn read(&mut self, state: &str) -> Result<(), String> {

@@ -17,8 +17,8 @@ fn refuse<S: serde::Serializer>((): &(), _: S) -> Result<S::Ok, S::Error> {
     Err(serde::ser::Error::custom("this needs a link"))
 }
 
-fn migration(reader: Reader) -> Migration {
-    Migration::new(Codec::of::<u8, Alarm>(), reader)
+fn migration() -> Migration {
+    Migration::new(Codec::of::<u8, Alarm>())
 }
 
 fn with_timer(alarm: Alarm) -> Snapshot {
@@ -28,34 +28,22 @@ fn with_timer(alarm: Alarm) -> Snapshot {
 
 #[tokio::test(start_paused = true)]
 async fn the_bytes_of_records_never_change() {
-    let mut migration = migration(Reader::WithLayout);
+    let mut migration = migration();
     migration.add_unsaved(&7_u8, true);
     assert_eq!(migration.add(&8_u8, &with_timer(Alarm::Ring(5))), Way::Ahead);
     assert_eq!(migration.add(&9_u8, &with_timer(Alarm::Local(()))), Way::Late);
     assert_eq!(migration.add(&10_u8, &Snapshot::default()), Way::Nothing);
-    assert_eq!(migration.first_step(), Step::SendStates(vec![]));
     let entity = vec![0, 8, 1, 1, b's', 1, 1, b't', 3, 0, 0, 1, 2, 0, 5, 0];
     let records = vec![vec![2, 7, 1], entity, vec![1, 9]];
-    assert_eq!(migration.next_step(true), Step::SendRecords { records, entities: 1 });
-}
-
-#[test]
-fn a_state_by_order_moves_bare_only_to_a_holder_that_reads_no_layout() {
-    let snapshot = Snapshot { state: Some("%1 99 2a ".into()), ..Snapshot::default() };
-    for (reader, states) in [(Reader::Bare, vec![vec![7, 42]]), (Reader::WithLayout, vec![])] {
-        let mut migration = migration(reader);
-        assert_eq!(migration.add(&7_u8, &snapshot), Way::Ahead);
-        assert_eq!(migration.first_step(), Step::SendStates(states));
-    }
+    assert_eq!(migration.first_step(), Step::SendRecords { records, entities: 1 });
 }
 
 #[test]
 fn late_entities_outlast_their_shard_only_with_the_records_and_a_loan() {
     let after_records = |late: &[u8], results: &[bool]| {
-        let mut migration = migration(Reader::WithLayout);
+        let mut migration = migration();
         late.iter().for_each(|key| migration.add_late(key));
-        migration.first_step();
-        assert!(matches!(migration.next_step(false), Step::SendRecords { .. }));
+        assert!(matches!(migration.first_step(), Step::SendRecords { .. }));
         results.iter().map(|result| migration.next_step(*result)).collect::<Vec<_>>()
     };
     let release = |has_records| Step::Release { has_records };

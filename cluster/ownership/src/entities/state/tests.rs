@@ -27,10 +27,6 @@ fn format_1_is_written_and_read() {
     let fixture = "%1 7664482383702739260 07090201016100 ";
     assert_eq!(write(&linked()).unwrap(), fixture);
     assert_eq!(read(fixture), Ok(linked()));
-    assert_eq!(
-        encoding::decode(&bare(&"key".to_owned(), fixture).unwrap()),
-        Ok(("key".to_owned(), linked()))
-    );
     for bad in [&fixture.replace("%1", "%2"), "%1 ", "%1 1 0x ", "%1 1 07 "] {
         read::<Linked>(bad).unwrap_err();
     }

@@ -11,7 +11,6 @@ use umbel_grants::SessionId;
 
 use super::{RENEWALS, Terms};
 use crate::holding::shared::{Shared, State};
-use crate::table::compat::Version;
 use crate::table::packet::{Packet, Path, Renewal};
 
 /// Maximum number of loans in one packet.
@@ -69,13 +68,10 @@ fn taken(state: &State) -> impl Iterator<Item = Arc<Terms>> {
     state.holdings.iter().flat_map(|it| &it.loans.taken).filter_map(Weak::upgrade)
 }
 
-/// Sends one request, unless the lender is of an earlier release.
+/// Sends one request.
 async fn renew(shared: &Shared, lender: SessionId, loans: Vec<Weak<Terms>>) -> Option<()> {
     let links = &shared.links;
     let node = shared.state.lock().table.sessions().get(&lender)?.enrolment.node.name.clone();
-    if links.version(&node) < Version::V3 {
-        return None;
-    }
     let epochs = loans.iter().filter_map(Weak::upgrade).map(|it| it.epoch).collect();
     let packet = |id| Packet::Renewal(Renewal { id, lender, epochs });
     let since = Instant::now();

@@ -1,6 +1,6 @@
 //! The check that a node has the same log as the leader.
 //!
-//! A leader of any release answers a request for the index only after a new write, with a random stamp. A
+//! A leader answers a request for the index only after a new write, with a random stamp. A
 //! node that does not find that write has another database, or a copy.
 
 use std::cmp::Reverse;
@@ -15,7 +15,6 @@ use super::records::Head;
 use super::{HEARTBEAT, leader_timeout, voter};
 use crate::holding::shared::Shared;
 use crate::table::client::{Client, Comparison};
-use crate::table::compat::Version;
 use crate::table::packet::{Answer, LeaderEpoch, Path, Request};
 
 /// Time for which a starting node waits for its first links.
@@ -94,25 +93,9 @@ pub(super) fn newest_peer(shared: &Shared, client: &Client) -> Option<(u64, Node
     peers.into_iter().map(|(node, status)| (status.index, node)).max()
 }
 
-/// Returns whether any peer may have finished its start, given the index of the [`newest_peer`]. An older node
-/// does not announce that. It needs a session for it, and a leader can stop before any other node has one.
-pub(super) fn peer_may_run(shared: &Shared, newest: u64, head: Option<&Head>) -> bool {
-    let present = shared.links.present();
-    if present.keys().all(|node| shared.links.version(node) >= Version::V3) {
-        return present.values().any(|status| status.has_started && !status.leaves());
-    }
-    let enrolled: Vec<_> = {
-        let table = &shared.state.lock().table;
-        if table.index() < newest {
-            return true;
-        }
-        table.sessions().values().map(|it| it.enrolment.node.clone()).collect()
-    };
-    enrolled.iter().filter(|node| node.name != shared.links.me).any(|node| {
-        // A node keeps running in a new incarnation. If it has stopped leading too, it has probably restarted.
-        let has_led = head.is_some_and(|it| it.leader == node.name.as_str());
-        if has_led { shared.links.has(node) } else { shared.links.status(&node.name).is_some() }
-    })
+/// Returns whether any node that stays has finished its start.
+pub(super) fn any_node_runs(shared: &Shared) -> bool {
+    shared.links.present().values().any(|status| status.has_started && !status.leaves())
 }
 
 /// Returns whether a log of this index has the table of the [`newest_peer`]. Only a running node may continue

@@ -1,7 +1,7 @@
 //! The transfer of the lead to a chosen voter.
 //!
-//! openraft 0.9 has none, and no packet makes a voter of an earlier release begin an election. So the
-//! leader runs the election for its successor, with the packets that every release knows.
+//! openraft 0.9 has none, and no packet makes a voter begin an election. So the leader runs the election for its
+//! successor.
 //!
 //! The election is as safe as any other. A majority stores its vote for the successor in the next term,
 //! and each of them has compared its log with the successor's. The successor accepts the result only if

@@ -22,7 +22,6 @@ impl Scene {
         let (now, mut roster) = (Instant::now(), Roster::new(id("me").name));
         for node in ["suspect", "witness"].map(id) {
             roster.link(&node);
-            roster.versions.insert(node.name.clone(), Version::V3);
             roster.hear(now, node.name, Status::default());
         }
         Self { now, roster, evidence: Evidence::new(now) }
@@ -75,13 +74,6 @@ fn a_broken_link_counts_two_seconds_after_its_end() {
 fn silence_counts_after_two_seconds_in_which_this_node_has_run() {
     let mut scene = Scene::new();
     assert_eq!([9, 1, 1].map(|it| scene.after(it, Some(Silent))), [None, None, Some(Silent)]);
-}
-
-#[test]
-fn a_peer_of_an_earlier_release_is_no_witness() {
-    let mut scene = Scene::new();
-    scene.roster.versions.insert(id("witness").name, Version::V2);
-    assert_eq!([1, 1].map(|it| scene.after(it, None)), [None, Some(Silent)]);
 }
 
 #[test]
