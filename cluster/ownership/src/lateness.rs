@@ -36,7 +36,7 @@ pub(crate) fn keeps_session(shared: &Shared, session: SessionId) -> bool {
     let held = table
         .rows()
         .iter()
-        .filter(|(key, _)| !key.is_withdrawal())
+        .filter(|(key, _)| !key.is_note())
         .map(|(_, row)| row)
         .filter(|row| row.grant.is_some_and(|it| it.session == session));
     let movable = held.clone().filter(|row| {

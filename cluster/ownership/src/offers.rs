@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::ShutdownReport;
+use umbel_grants::__private::OfferChange;
 use umbel_grants::{Command, Grants, Key, Kind, Row, SessionId};
 
 use crate::clean_up::on_drop;
@@ -145,10 +146,11 @@ fn runs(state: &State, kind: &Kind) -> bool {
 /// Stops the actors of a kind that cannot move, and returns the command that it needs next.
 fn step(shared: &Shared, state: &mut State, session: SessionId, kind: &Kind) -> Option<Command> {
     if !state.runners.withdrawn.contains_key(kind) {
-        return state.table.end_of_withdrawal(session, kind).or_else(|| restart(state, kind));
+        let resume = OfferChange::Resume { session, kind };
+        return resume.command_for(&state.table).or_else(|| restart(state, kind));
     }
     if is_on_offer(state, kind) {
-        return Some(Command::withdraw(session, kind));
+        return OfferChange::Withdraw { session, kind }.command_for(&state.table);
     }
     if !has_taker(&state.table, kind) {
         state.holdings.as_ref()?.stop(kind);

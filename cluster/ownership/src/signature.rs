@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use umbel_actors::Message;
+use umbel_grants::__private::Offer;
 use umbel_grants::{Command, CommandV2, Kind, Refusal, SessionId, Signature};
 
 use crate::error::{NotOffered, OwnershipError};
@@ -32,7 +33,7 @@ impl Shared {
         own: &Signature,
     ) -> Result<u64, NotOffered> {
         let is_revocable = self.database(kind).is_some_and(|it| it.marks.is_revocable());
-        let own = &if is_revocable { own.clone().revocable() } else { own.clone() };
+        let own = &Offer { signature: own.clone(), is_revocable };
         loop {
             let format = self.format();
             let offered = self.offer_in(format, session, kind, own).await;
@@ -61,19 +62,20 @@ impl Shared {
         format: u8,
         session: SessionId,
         kind: &Kind,
-        own: &Signature,
+        own: &Offer,
     ) -> Result<u64, NotOffered> {
         // This also keeps the node from publishing a wrong label, which cannot be withdrawn.
-        self.agree(kind, own).await?;
+        self.agree(kind, &own.signature).await?;
+        let stored = Signature::from(own.clone());
         let offer = if format == 1 {
-            let labelling = self.state.lock().table.labelling(session, kind, own);
+            let labelling = self.state.lock().table.labelling(session, kind, &stored);
             if let Some(labelling) = labelling {
                 self.catch_up(self.links.decide(labelling).await?).await;
-                self.agree(kind, own).await?;
+                self.agree(kind, &own.signature).await?;
             }
             AnyCommand::V1(Command::Offer { session, kind: kind.clone() })
         } else {
-            AnyCommand::V2(CommandV2::Declare(session, kind.clone(), own.clone()))
+            AnyCommand::V2(CommandV2::Declare(session, kind.clone(), stored))
         };
         if let Some(database) = self.database(kind) {
             database.check(self, session, kind).await?;

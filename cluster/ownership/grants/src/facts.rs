@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use umbel_protocol::NodeName;
 
+use crate::offer::Offer;
 use crate::row::{Kind, SessionId};
-use crate::signature::Signature;
 
 /// The part of the table that format 2 has added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
     pub(crate) settings: Settings,
-    /// The types of each offered kind. Only a raise leaves several, because labels do not show which one counts.
-    pub(crate) signatures: BTreeMap<SessionId, BTreeMap<Kind, Vec<Signature>>>,
+    /// The terms of each offered kind. Only a raise leaves several, because labels do not show which one counts.
+    pub(crate) offers: BTreeMap<SessionId, BTreeMap<Kind, Vec<Offer>>>,
     pub(crate) database_checkers: BTreeSet<SessionId>,
 }
 

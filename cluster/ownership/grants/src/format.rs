@@ -51,11 +51,10 @@ impl Grants {
     #[must_use]
     pub fn rivals(&self, kind: &Kind, own: &Signature) -> Vec<(SessionId, Signature)> {
         let Some(facts) = &self.facts else { return self.labelled_rivals(kind, own) };
-        let declared =
-            facts.signatures.iter().filter_map(|(id, kinds)| Some((*id, kinds.get(kind)?)));
+        let declared = facts.offers.iter().filter_map(|(id, kinds)| Some((*id, kinds.get(kind)?)));
         declared
-            .filter(|(_, theirs)| !theirs.iter().any(|it| it.matches(own)))
-            .filter_map(|(id, theirs)| Some((id, theirs.last()?.clone())))
+            .filter(|(_, theirs)| !theirs.iter().any(|it| it.signature.matches(own)))
+            .filter_map(|(id, theirs)| Some((id, theirs.last()?.signature.clone())))
             .collect()
     }
 

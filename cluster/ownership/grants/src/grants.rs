@@ -7,6 +7,7 @@ use umbel_protocol::NodeId;
 
 use crate::command::{Changed, Command, CommandV2, Refusal};
 use crate::facts::{Facts, Setting};
+use crate::offer::Offer;
 use crate::row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId};
 use crate::session::Session;
 use crate::signature::SHAPE_BYTES_MAX;
@@ -98,6 +99,18 @@ impl Grants {
     #[must_use]
     pub fn is_offered(&self, row: &Row) -> bool {
         self.sessions.keys().any(|session| self.takes(*session, row))
+    }
+
+    /// Returns whether a session accepts a row, and has not withdrawn its kind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn takes(&self, session: SessionId, row: &Row) -> bool {
+        self.sessions.get(&session).is_some_and(|it| it.accepts(row))
+            && match &row.purpose {
+                // An offer of actors is never withdrawn, so all releases decide a spawn alike.
+                Purpose::Placed { kind: Kind::Actor(_), .. } | Purpose::Claimed { .. } => true,
+                Purpose::Placed { kind, .. } => !self.has_withdrawn(session, kind),
+            }
     }
 
     /// Returns the planned moves in progress. A move lasts until the next holder has opened the row.
@@ -234,10 +247,10 @@ impl Grants {
                 let changed = self.offer(session, kind.clone())?;
                 signature.message = Name::cut(signature.message).to_string();
                 self.facts_mut()?
-                    .signatures
+                    .offers
                     .entry(session)
                     .or_default()
-                    .insert(kind, vec![signature]);
+                    .insert(kind, vec![Offer::from(signature)]);
                 return Ok(changed);
             }
             CommandV2::Rejoin(session, incarnation) => {
@@ -285,7 +298,7 @@ impl Grants {
         }
         require(self.rows.len() < ROWS_MAX, Refusal::Full)?;
         self.rows.insert(key.clone(), row);
-        Ok(key.affected())
+        Ok(affected_by(key))
     }
 
     fn create_shards(&mut self, name: &Name, shards: u16, row: &Row) -> Result<(), Refusal> {
@@ -303,7 +316,7 @@ impl Grants {
     fn close(&mut self, session: SessionId) -> Applied {
         self.sessions.remove(&session).ok_or(Refusal::Outdated)?;
         if let Some(facts) = &mut self.facts {
-            facts.signatures.remove(&session);
+            facts.offers.remove(&session);
             facts.database_checkers.remove(&session);
         }
         self.rows.retain(|_, row| {
@@ -319,12 +332,12 @@ impl Grants {
         if !stays(row) {
             self.rows.remove(&key);
         }
-        Ok(key.affected())
+        Ok(affected_by(key))
     }
 
     fn accepts(&self, session: SessionId, key: &Key) -> bool {
         let both = self.sessions.get(&session).zip(self.rows.get(key));
-        // In format 1, nodes of earlier releases apply the same commands, and know no withdrawal.
+        // Format 1 ignores withdrawals here. That must stay, so that each copy of a log leads to the same table.
         both.is_some_and(|(it, row)| {
             if self.facts.is_some() { self.takes(session, row) } else { it.accepts(row) }
         })
@@ -338,6 +351,11 @@ impl Grants {
         let grant = self.rows.get_mut(key).and_then(|row| row.grant.as_mut());
         grant.filter(|grant| grant.epoch == epoch).ok_or(Refusal::Outdated)
     }
+}
+
+/// Returns the rows that the creation or the end of a row affects.
+fn affected_by(key: Key) -> Changed {
+    if key.is_withdrawal() { Changed::AnyRow } else { Changed::Row(key) }
 }
 
 fn require(condition: bool, otherwise: Refusal) -> Result<(), Refusal> {

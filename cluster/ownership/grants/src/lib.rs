@@ -27,6 +27,7 @@ mod facts;
 mod format;
 mod grants;
 mod leases;
+mod offer;
 mod plan;
 mod revocation;
 mod row;
@@ -35,7 +36,6 @@ mod signature;
 mod tenure;
 #[cfg(test)]
 mod tests;
-mod withdrawal;
 
 pub use command::{Changed, Command, CommandV2, Refusal};
 pub use compat::{BALANCING_PAUSED, RESERVED};
@@ -51,3 +51,9 @@ pub use row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Ro
 pub use session::{Enrolment, Session};
 pub use signature::{SHAPE_BYTES_MAX, SHAPE_CUT, Signature};
 pub use tenure::{Renewal, Tenure};
+
+/// The items that only Umbel's other crates use.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::offer::{Offer, OfferChange};
+}

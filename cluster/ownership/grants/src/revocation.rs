@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::command::Command;
 use crate::grants::Grants;
+use crate::offer::Offer;
 use crate::row::{Ending, Key, Kind, Purpose, Row, SessionId};
-use crate::signature::Signature;
 
 impl Grants {
     /// Returns whether the holder of a row has declared that it needs no lease for it.
@@ -43,15 +43,14 @@ impl Grants {
     }
 
     fn declares_revocable(&self, session: SessionId, kind: &Kind) -> bool {
-        let all_are =
-            |all: &[Signature]| !all.is_empty() && all.iter().all(Signature::is_revocable);
+        let all_are = |all: &[Offer]| !all.is_empty() && all.iter().all(|it| it.is_revocable);
         match &self.facts {
-            Some(facts) => facts
-                .signatures
-                .get(&session)
-                .and_then(|it| it.get(kind))
-                .is_some_and(|it| all_are(it)),
-            None => self.sessions.get(&session).is_some_and(|it| all_are(&it.labelled_types(kind))),
+            Some(facts) => {
+                facts.offers.get(&session).and_then(|it| it.get(kind)).is_some_and(|it| all_are(it))
+            }
+            None => {
+                self.sessions.get(&session).is_some_and(|it| all_are(&it.labelled_offers(kind)))
+            }
         }
     }
 }
@@ -66,14 +65,15 @@ fn entities(row: &Row) -> Option<&Kind> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::CommandV2;
     use crate::tests::{Cluster, name};
+    use crate::{CommandV2, Signature};
 
     /// Returns 16 shards on a session that declares them as revocable, and on one that does not.
     fn mixed() -> (Cluster, [SessionId; 2]) {
         let (mut cluster, kind) = (Cluster::default(), Kind::Entities(name("e"), 16));
         let plain = Signature { message: "m".into(), fingerprint: 1, shape: String::new() };
-        let sessions = [("new", plain.clone().revocable()), ("old", plain)].map(|(node, own)| {
+        let sessions = [("new", true), ("old", false)].map(|(node, is_revocable)| {
+            let own = Signature::from(Offer { signature: plain.clone(), is_revocable });
             let session = cluster.join(node, "1");
             assert!(cluster.table.rivals(&kind, &own).is_empty());
             cluster.apply(cluster.table.labelling(session, &kind, &own).unwrap()).unwrap();

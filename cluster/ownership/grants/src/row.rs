@@ -183,18 +183,6 @@ impl Kind {
         let key = |shard| Key { name: self.name().clone(), shard: has_shards.then_some(shard) };
         key(0)..=key(u16::MAX)
     }
-
-    /// Returns the sort and the FNV-1a hash of the name, which would not fit into another name.
-    pub(crate) fn digest(&self) -> String {
-        let sort = match self {
-            Self::Actor(_) => 'a',
-            Self::Singleton(_) => 's',
-            Self::Entities(..) => 'e',
-        };
-        let add = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        let hash = self.name().as_str().bytes().fold(0xcbf2_9ce4_8422_2325, add);
-        format!("{sort}{hash:016x}")
-    }
 }
 
 impl Grant {

@@ -10,9 +10,6 @@ pub const SHAPE_BYTES_MAX: usize = 100;
 /// The end of a shape of which only the beginning is known.
 pub const SHAPE_CUT: &str = "..";
 
-/// The beginning of the message's name in a revocable signature. No release compares that name, and each stores it.
-const REVOCABLE: &str = "$umbel/revocable/";
-
 /// The types with which a node declares a kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signature {
@@ -26,17 +23,6 @@ pub struct Signature {
 }
 
 impl Signature {
-    /// Declares that the node's shards of this kind may move before its lease has ended, because a database fences them.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn revocable(self) -> Self {
-        Self { message: format!("{REVOCABLE}{}", self.message), ..self }
-    }
-
-    pub(crate) fn is_revocable(&self) -> bool {
-        self.message.starts_with(REVOCABLE)
-    }
-
     /// Returns whether nodes with the two signatures understand each other.
     #[must_use]
     pub fn matches(&self, other: &Self) -> bool {
@@ -51,8 +37,7 @@ impl Signature {
 
 impl fmt::Display for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let message = self.message.trim_start_matches(REVOCABLE);
-        write!(f, "the message `{message}` of fingerprint {:08x}", self.fingerprint)?;
+        write!(f, "the message `{}` of fingerprint {:08x}", self.message, self.fingerprint)?;
         if self.shape.is_empty() { Ok(()) } else { write!(f, " for `{}`", self.shape) }
     }
 }

@@ -82,6 +82,7 @@ pub(super) fn revoke_stalled(
 
 #[cfg(test)]
 mod tests {
+    use umbel_grants::__private::Offer;
     use umbel_grants::{Enrolment, Kind, Plan, Signature};
     use umbel_protocol::{Incarnation, NodeId, Profile};
 
@@ -95,8 +96,8 @@ mod tests {
     fn a_suspect_without_shards_is_not_named_as_losing_any() {
         let mut table = Grants::default();
         let kind = Kind::Entities(umbel_grants::Name::new("e").unwrap(), 1);
-        let own =
-            Signature { message: "m".into(), fingerprint: 1, shape: String::new() }.revocable();
+        let signature = Signature { message: "m".into(), fingerprint: 1, shape: String::new() };
+        let own = Signature::from(Offer { signature, is_revocable: true });
         let [holder, earlier, taker] = ["holder", "earlier", "taker"].map(|name| {
             let node = NodeId { name: name.parse().unwrap(), incarnation: Incarnation(1) };
             let lease = Duration::from_secs(5);

@@ -153,3 +153,14 @@ fn only_a_raise_brings_a_later_version_into_the_log_and_the_updates() {
         assert_eq!((format(&table), table.grants.format()), (expected, expected));
     }
 }
+
+#[test]
+fn a_snapshot_stores_a_revocable_offer_as_release_0_1_1_does() {
+    let stored =
+        Signature { message: "$umbel/revocable/Pay".into(), fingerprint: 42, shape: "u64".into() };
+    let kind = Kind::Entities(Name::cut("e"), 2);
+    let commands = [CommandV2::Raise, CommandV2::Declare(SessionId(2), kind, stored)];
+    let table = table_after(&commands.map(|it| AnyCommand::V2(it).encode()));
+    assert!(table.snapshot().ends_with(b"\x01\x14$umbel/revocable/Pay\x2a\x03u64\x00"));
+    assert_eq!(restore(&table.snapshot()).unwrap(), table.grants);
+}
