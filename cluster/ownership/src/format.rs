@@ -14,6 +14,7 @@ use umbel_grants::{CommandV2, FORMAT_MAX, Grants};
 use umbel_protocol::NodeId;
 
 use crate::holding::shared::Shared;
+use crate::table::compat::AUTOMATIC_FORMAT_MAX;
 use crate::table::links::Links;
 use crate::table::packet::{Answer, Request};
 use crate::table::replicated::AnyCommand;
@@ -65,7 +66,7 @@ pub(crate) async fn raise(shared: &Shared, format: u8) -> Result<(), FormatError
                 return Ok(());
             }
             // Each attempt has a check of its own, because the nodes may have changed meanwhile.
-            check(shared)?;
+            check(shared, format)?;
             if !std::mem::replace(&mut is_proposed, true) {
                 tracing::info!(target: "umbel", format, "this node proposes to raise the format of the ownership table");
             }
@@ -89,7 +90,7 @@ pub(crate) async fn raise_when_settled(shared: &Shared) {
         let is_early = system.buggify("ownership.format.early");
         let wait = if is_early { Duration::from_millis(system.random() % 8_000) } else { SETTLING };
         let since = Instant::now();
-        // A node that uses a relay may be an older one, and may be restarting at the time of the check.
+        // A node that uses a relay may lack the format, and may be restarting at the time of the check.
         let mut unheard = BTreeSet::new();
         while shared.links.own().is_new && since.elapsed() < wait + SETTLING {
             unheard.extend(enrolled(shared));
@@ -104,15 +105,15 @@ pub(crate) async fn raise_when_settled(shared: &Shared) {
     pending().await
 }
 
-/// Raises the format of a new cluster at once. Returns whether the table has the newest one.
+/// Raises the format of a new cluster at once. Returns whether the table has [`AUTOMATIC_FORMAT_MAX`].
 pub(crate) async fn raise_if_new(shared: &Shared) -> bool {
-    shared.format() == FORMAT_MAX
-        || (shared.links.own().is_new && raise(shared, FORMAT_MAX).await.is_ok())
+    shared.format() >= AUTOMATIC_FORMAT_MAX
+        || (shared.links.own().is_new && raise(shared, AUTOMATIC_FORMAT_MAX).await.is_ok())
 }
 
-/// Returns the nodes that this one hears, and that lack the newest format.
-pub(crate) fn lacking(shared: &Shared) -> Vec<String> {
-    let older = shared.links.present().into_iter().filter(|(_, it)| it.format_max < FORMAT_MAX);
+/// Returns the nodes that this one hears, and that lack a format.
+pub(crate) fn lacking(shared: &Shared, format: u8) -> Vec<String> {
+    let older = shared.links.present().into_iter().filter(|(_, it)| it.format_max < format);
     older.map(|(node, _)| node).chain(shared.links.refused()).map(|it| it.to_string()).collect()
 }
 
@@ -122,9 +123,9 @@ pub(crate) fn too_new(links: &Links, table: &Grants) -> Option<u8> {
     (format > links.own().format_max).then_some(format)
 }
 
-/// Checks that each voter, each node with a session, and each other present node has the newest format.
-fn check(shared: &Shared) -> Result<(), FormatError> {
-    let older = lacking(shared);
+/// Checks that each voter, each node with a session, and each other present node has a format.
+fn check(shared: &Shared, format: u8) -> Result<(), FormatError> {
+    let older = lacking(shared, format);
     if !older.is_empty() {
         return Err(FormatError::OldNodes(older));
     }

@@ -36,6 +36,7 @@ use crate::holding::shared::Shared;
 use crate::log::quorum::Undecided;
 use crate::log::quorum::format::{decode, encode};
 use crate::probe::Probe;
+use crate::table::compat::AUTOMATIC_FORMAT_MAX;
 use crate::table::links::{Call, Links};
 use crate::table::packet::{Answer, LeaderEpoch, Packet, Path, Request};
 use crate::table::replicated::Replicated;
@@ -77,7 +78,7 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
     links.receivers.write().leader = Some((group, calls));
     links.update(|status| status.group = status.group.or(Some(group)));
     if number == 1 {
-        let is_new = format::lacking(shared).is_empty();
+        let is_new = format::lacking(shared, AUTOMATIC_FORMAT_MAX).is_empty();
         links.update(|status| status.is_new = is_new);
     }
     let _resign = on_drop(|| {

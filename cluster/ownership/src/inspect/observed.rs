@@ -30,7 +30,7 @@ impl ObservedOwnership for Owned {
         let mut format = TableFormat::default();
         format.number = shared.format();
         format.newest = FORMAT_MAX;
-        format.lacking = format::lacking(shared);
+        format.lacking = format::lacking(shared, FORMAT_MAX);
         format.is_new = own.is_new;
 
         let state = shared.state.lock();

@@ -1,4 +1,4 @@
-//! The writing of notes into a table of format 1.
+//! The limit that keeps a rollback possible, and the writing of notes into a table of format 1.
 
 use umbel_grants::{Command, Refusal, SessionId, Setting};
 
@@ -6,6 +6,11 @@ use crate::log::quorum::Recovery;
 use crate::log::quorum::format::encode;
 use crate::table::links::Links;
 use crate::table::replicated::Replicated;
+
+/// The highest format that a cluster takes without an operator: the newest one of release 0.1.1.
+///
+/// A raise cannot be undone. So this rises only when all releases that may link with this one have the next format.
+pub(crate) const AUTOMATIC_FORMAT_MAX: u8 = 2;
 
 impl Links {
     /// Makes one attempt to write a note that the table lacks.

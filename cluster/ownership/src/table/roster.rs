@@ -6,9 +6,10 @@ use std::fmt;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_grants::{FORMAT_MAX, SESSIONS_MAX};
+use umbel_grants::SESSIONS_MAX;
 use umbel_protocol::{NodeId, NodeName};
 
+use crate::table::compat::AUTOMATIC_FORMAT_MAX;
 use crate::table::packet::{Absence, LeaderEpoch, Path, Status};
 
 /// Time without a status after which a node counts as absent.
@@ -121,7 +122,7 @@ impl Roster {
     pub(crate) fn hear(&mut self, now: Instant, node: NodeName, status: Status) -> Option<Status> {
         let known = self.recovery.into_iter().chain(status.recovery);
         self.recovery = known.max_by_key(|it| it.number);
-        self.own.is_new &= status.format_max >= FORMAT_MAX;
+        self.own.is_new &= status.format_max >= AUTOMATIC_FORMAT_MAX;
         self.refused.remove(&node);
         self.heard.insert(node, (now, status)).map(|(_, before)| before)
     }

@@ -6,6 +6,7 @@ use umbel_protocol::{Identity, Incarnation, NodeId, Profile};
 
 use super::*;
 use crate::Ownership;
+use crate::table::compat::AUTOMATIC_FORMAT_MAX;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -48,4 +49,12 @@ async fn a_new_cluster_keeps_format_1_after_the_session_of_a_node_that_its_leade
     a.shared.links.decide(Command::Enrol(enrolment)).await.unwrap();
     tokio::time::sleep(130 * SECOND).await;
     assert_eq!((a.format(), a.shared.links.own().is_new), (1, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_an_operator_the_format_rises_only_to_the_newest_one_of_release_0_1_1() {
+    let a = start(&MemoryNetwork::new(), "a").await;
+    tokio::time::sleep(130 * SECOND).await;
+    assert!(!a.shared.links.own().is_new, "the time for automatic raises has ended");
+    assert_eq!([a.format(), AUTOMATIC_FORMAT_MAX], [2, 2]);
 }
