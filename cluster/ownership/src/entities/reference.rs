@@ -51,7 +51,9 @@ impl<K: Key, M: RemoteMessage> Route<M> for Reference<K, M> {
         match (ask, within) {
             (Some(ask), _) => Box::pin(async move {
                 let within = ask.within;
-                let (hash, _) = sender.router.admit_ask(&key, within).await?;
+                let hash =
+                    key.stable_hash().map_err(|why| AskError::Unencodable(why.to_string()))?;
+                sender.router.admit_ask(&key, hash, within).await?;
                 let (shard, address) = sender.shard(hash);
                 let asked = ask.send(address, Mail::new(shard, key, message)).await;
                 Ok(asked.map_err(|why| sender.router.explain(why, hash, within))?)

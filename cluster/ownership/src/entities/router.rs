@@ -112,18 +112,16 @@ impl Router {
             && !matches!(self.enter(key, hash), Entry::Gated(gate) if !gate.try_pass())
     }
 
-    /// Waits until a request may be sent. Returns the hash of its key, and the rest of its time.
+    /// Waits until a request may be sent. Returns the rest of its time.
     pub(super) async fn admit_ask(
         &self,
         key: &dyn AnyKey,
+        hash: u64,
         within: Duration,
-    ) -> Result<(u64, Duration), AskError> {
-        let hash = key.stable_hash().map_err(|why| AskError::Unencodable(why.to_string()))?;
+    ) -> Result<Duration, AskError> {
         match self.enter(key, hash) {
-            Entry::Gated(gate) if !gate.try_pass() => {
-                Ok((hash, self.wait(gate, hash, within).await?))
-            }
-            _ => Ok((hash, within)),
+            Entry::Gated(gate) if !gate.try_pass() => self.wait(gate, hash, within).await,
+            _ => Ok(within),
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::wire::{ActorPath, Imported};
-use umbel_actors::{ASK_DEADLINE, Address, AskError, RemoteMessage, TellError};
+use umbel_actors::{ASK_DEADLINE, Address, AskError, RemoteMessage, Reply, TellError};
 use umbel_grants::Name;
 
 use super::gates::Wait;
@@ -63,6 +63,21 @@ impl<K: Key, M: RemoteMessage> Sender<K, M> {
         }
         let (shard, address) = self.shard(hash);
         address.try_tell(Mail::new(shard, key, message)).map_err(Mail::not_sent)
+    }
+
+    /// Sends a request and waits for its answer. Without a `deadline`, that of the key's shard applies.
+    pub(super) async fn ask<T: Send + 'static>(
+        &self,
+        deadline: Option<Duration>,
+        key: K,
+        request: impl FnOnce(Reply<T>) -> M,
+    ) -> Result<T, AskError> {
+        let hash = key.stable_hash().map_err(|why| AskError::Unencodable(why.to_string()))?;
+        let (shard, address) = self.shard(hash);
+        let deadline = deadline.unwrap_or_else(|| address.ask_deadline());
+        let left = self.router.admit_ask(&key, hash, deadline).await?;
+        let asked = address.ask_within(left, move |reply| Mail::new(shard, key, request(reply)));
+        asked.await.map_err(|why| self.router.explain(why, hash, deadline))
     }
 
     /// Returns the deadline of an ask that begins now, if its caller sets none.

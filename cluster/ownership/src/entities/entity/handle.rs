@@ -63,7 +63,7 @@ impl<E: AsyncEntity> Entities<E> {
         key: E::Key,
         request: impl FnOnce(Reply<T>) -> E::Message,
     ) -> Result<T, AskError> {
-        self.ask_within(self.0.ask_deadline(&key), key, request).await
+        self.0.ask(None, key, request).await
     }
 
     /// Sends a request to an entity and waits for its answer, for at most `deadline`.
@@ -76,10 +76,7 @@ impl<E: AsyncEntity> Entities<E> {
         key: E::Key,
         request: impl FnOnce(Reply<T>) -> E::Message,
     ) -> Result<T, AskError> {
-        let (hash, left) = self.0.router.admit_ask(&key, deadline).await?;
-        let (shard, address) = self.0.shard(hash);
-        let asked = address.ask_within(left, move |reply| Mail::new(shard, key, request(reply)));
-        asked.await.map_err(|why| self.0.router.explain(why, hash, deadline))
+        self.0.ask(Some(deadline), key, request).await
     }
 
     /// Asks without a wait for room in the entity's queue. That wait would last through a move or a failover.
