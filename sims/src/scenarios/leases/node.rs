@@ -32,8 +32,8 @@ pub(super) struct Node {
     leader_epoch: Option<(u64, Leases, Plan)>,
     proposes_at: Duration,
     pub(super) is_leaving: bool,
-    /// True for a node of an earlier release, which neither freezes nor reports proofs.
-    pub(super) is_old: bool,
+    /// True for a node that neither freezes nor reports proofs. Both are optional, and safety must rest on neither.
+    pub(super) has_plain_leases: bool,
 }
 
 impl Node {
@@ -49,7 +49,7 @@ impl Node {
             leader_epoch,
             proposes_at,
             is_leaving,
-            is_old: false,
+            has_plain_leases: false,
         }
     }
 
@@ -63,7 +63,7 @@ impl Node {
                 self.proved(clock);
             }
             Command::Enrol(it) if it.node == self.id && it.inbox == self.lapses => {
-                let freezes = self.mutant != Some(Mutant::LapseKills) && !self.is_old;
+                let freezes = self.mutant != Some(Mutant::LapseKills) && !self.has_plain_leases;
                 let tenure = Tenure::new(clock, LEASE).freeze_max(FREEZE_MAX * u32::from(freezes));
                 self.session.get_or_insert((SessionId(index), tenure));
             }
@@ -131,7 +131,7 @@ impl Node {
         let clock = self.clock_of_leases(clock);
         if let Some((_, leases, _)) = &mut self.leader_epoch
             && self.mutant != Some(Mutant::OutageCounts)
-            && !self.is_old
+            && !self.has_plain_leases
         {
             leases.proved(clock, &self.table);
         }

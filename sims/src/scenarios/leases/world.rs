@@ -300,7 +300,7 @@ impl World {
         let name = format!("n{number}").parse().expect("a letter and a number are a name");
         let mut node =
             Node::new(NodeId { name, incarnation: Incarnation(self.processes) }, self.mutant);
-        node.is_old = !self.has_only_outages && self.chance.one_in(4);
+        node.has_plain_leases = !self.has_only_outages && self.chance.one_in(4);
         node
     }
 }
