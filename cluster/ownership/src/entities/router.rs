@@ -112,18 +112,16 @@ impl Router {
             && !matches!(self.enter(key, hash), Entry::Gated(gate) if !gate.try_pass())
     }
 
-    /// Waits until a request may be sent. Returns the hash of its key, and the rest of its time.
+    /// Waits until a request may be sent. Returns the rest of its time.
     pub(super) async fn admit_ask(
         &self,
         key: &dyn AnyKey,
+        hash: u64,
         within: Duration,
-    ) -> Result<(u64, Duration), AskError> {
-        let hash = key.stable_hash().map_err(|why| AskError::Unencodable(why.to_string()))?;
+    ) -> Result<Duration, AskError> {
         match self.enter(key, hash) {
-            Entry::Gated(gate) if !gate.try_pass() => {
-                Ok((hash, self.wait(gate, hash, within).await?))
-            }
-            _ => Ok((hash, within)),
+            Entry::Gated(gate) if !gate.try_pass() => self.wait(gate, hash, within).await,
+            _ => Ok(within),
         }
     }
 
@@ -180,7 +178,7 @@ impl Router {
         self.shared.runtime.spawn(self.gates.clone().watch(hash, Box::new(probe)));
     }
 
-    /// Waits until an entity's queue has room. Returns `None` if no holder of this release answers.
+    /// Waits until an entity's queue has room. Returns `None` if no holder answers.
     async fn probe(self, key: SharedKey, hash: u64, gate: Arc<Gate>) -> Option<Room> {
         let shared = &self.shared;
         let shard = self.shard(hash);
@@ -200,10 +198,7 @@ impl Router {
             });
             let (node, actor, epoch) = timeout_at(until, holder).await.ok()??;
             let (path, actor) = shared.node.import(&node, actor);
-            if shared.links.status(&node.name).is_some() && !shared.links.is_current(&node.name) {
-                return None;
-            }
-            if shared.links.is_current(&node.name)
+            if shared.links.reaches(node.name.as_str())
                 && let Some(held) = (self.connect)(path, actor, shard, epoch)
             {
                 let since = Instant::now();
