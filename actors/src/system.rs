@@ -43,8 +43,8 @@ mod trees;
 mod turns;
 
 pub use self::builder::SystemBuilder;
-pub use self::ending::Ending;
 use self::ending::Stages;
+pub use self::ending::{Ending, next_ending_signal};
 pub use self::options::{ChildOptions, SpawnError, SpawnOptions};
 pub(crate) use self::report::Losses;
 pub use self::report::ShutdownReport;

@@ -209,12 +209,21 @@ impl System {
 
     /// Waits for a signal that ends this process.
     pub async fn ending_signal(&self) -> io::Result<Signal> {
-        let mut signals = Signals::new()?;
-        loop {
-            match signals.next().await {
-                Signal::Hangup if self.inner.stages.survives_hangup.load(Ordering::Acquire) => {}
-                signal => return Ok(signal),
-            }
+        Ok(next_ending_signal(self, &mut Signals::new()?, || ()).await)
+    }
+}
+
+/// Waits for a signal that ends the process of `system`. Calls `reload` for each SIGHUP that the process survives.
+pub async fn next_ending_signal(
+    system: &System,
+    signals: &mut Signals,
+    reload: impl Fn(),
+) -> Signal {
+    let survives_hangup = &system.inner.stages.survives_hangup;
+    loop {
+        match signals.next().await {
+            Signal::Hangup if survives_hangup.load(Ordering::Acquire) => reload(),
+            signal => return signal,
         }
     }
 }
