@@ -6,22 +6,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use tokio::sync::Notify;
+use futures_util::future::{BoxFuture, OptionFuture};
 use tokio_util::task::AbortOnDropHandle;
-use umbel_actors::{ShutdownReport, Signal, Signals};
+use umbel_actors::ShutdownReport;
 use umbel_cluster::{Node, NodeBuilder};
 
 use crate::error::HostError;
 use crate::files::CertificateFiles;
 use crate::probes::Probes;
+use crate::process::{Cause, Process};
 use crate::server::Server;
-use crate::watch::CertificateWatch;
+use crate::watch::Renewal;
 
 /// Default time to leave. It fits into the 30 s that Kubernetes gives a pod by default.
 const LEAVE_WITHIN: Duration = Duration::from_secs(20);
 
-/// A running node with its [`Probes`], its [`CertificateWatch`] and the signals of its process.
+/// A running node with its [`Probes`], its [`CertificateWatch`](crate::CertificateWatch) and the signals of its process.
 ///
 /// From its start on, the host makes the node leave at SIGTERM or Ctrl-C. SIGHUP reads the
 /// certificates again, or makes a node without such files leave. Dropping the host ends these
@@ -38,11 +38,11 @@ pub struct Host {
 /// The configuration of a [`Host`].
 #[must_use = "a builder does nothing until `start`"]
 pub struct HostBuilder {
-    node: NodeBuilder,
-    files: Option<CertificateFiles>,
-    probes: Option<String>,
-    render: Option<Box<dyn Fn() -> String + Send + Sync>>,
-    leave_within: Duration,
+    pub(crate) node: NodeBuilder,
+    pub(crate) files: Option<CertificateFiles>,
+    pub(crate) probes: Option<String>,
+    pub(crate) render: Option<Box<dyn Fn() -> String + Send + Sync>>,
+    pub(crate) leave_within: Duration,
 }
 
 impl Host {
@@ -156,104 +156,43 @@ impl HostBuilder {
     }
 
     /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
-    fn starting(self) -> BoxFuture<'static, Result<Host, HostError>> {
+    fn starting(mut self) -> BoxFuture<'static, Result<Host, HostError>> {
         Box::pin(async move {
-            let Self { mut node, files, probes, render, leave_within } = self;
-            if let Some(files) = &files {
-                node = node.credentials(files.load()?);
+            if let Some(files) = &self.files {
+                self.node = self.node.credentials(files.load()?);
             }
-            let probes = Arc::new(match (probes, render) {
-                (Some(address), Some(render)) => Probes::with_metrics(&address, render).await?,
-                (Some(address), None) => Probes::listen(&address).await?,
-                (None, _) => Probes::default(),
-            });
-            let signals = Signals::new().map_err(HostError::Signals)?;
-            let node = node.start().await?;
-            probes.attach(&node);
-            let watch = files.map(|files| CertificateWatch::new(&node, files));
-            node.system().usual_deadline().get_or_init(|| leave_within);
-            if watch.is_some() {
-                node.system().survive_hangup();
-            }
+            let (process, renewal) = Process::start(self).await?;
+            let node = process.node.clone();
+            let probes = process.probes.clone();
+            node.system().usual_deadline().get_or_init(|| process.leave_within);
             let server = Arc::new(Server::default());
             node.system().add_staged(Arc::<Server>::downgrade(&server));
-            let process = Process {
-                node: node.clone(),
-                server: server.clone(),
-                probes: probes.clone(),
-                signals,
-            };
-            let task = AbortOnDropHandle::new(tokio::spawn(process.run(watch, leave_within)));
-            Ok(Host { node, probes, server, task })
+            let task = tokio::spawn(run_process(process, renewal, server.clone()));
+            Ok(Host { node, probes, server, task: AbortOnDropHandle::new(task) })
         })
     }
 }
 
-/// The part of a host that runs in the background, also while the program starts.
-struct Process {
-    node: Node,
-    probes: Arc<Probes>,
+/// Runs the process until its node has left. It runs in the background, also while the program starts.
+async fn run_process(
+    mut process: Process,
+    renewal: Option<Renewal>,
     server: Arc<Server>,
-    signals: Signals,
-}
-
-impl Process {
-    async fn run(
-        mut self,
-        watch: Option<CertificateWatch>,
-        leave_within: Duration,
-    ) -> Result<ShutdownReport, HostError> {
-        // The node drops its observer when it stops.
-        let observer = self.node.observer();
-        let (server, system) = (self.server.clone(), self.node.system().clone());
-        let signal = tokio::select! {
-            biased;
-            signal = self.until_stopped(watch) => signal,
-            () = server.failed.notified() => {
-                self.probes.leaving();
-                return Ok(self.node.leave(leave_within).await);
-            }
-        };
-        self.probes.leaving();
-        let Some(signal) = signal else {
-            let is_asked = observer.is_some_and(|observer| observer.is_asked_to_leave());
-            return if is_asked {
-                Ok(system.final_report().await)
-            } else {
-                Err(HostError::Stopped)
-            };
-        };
-        tracing::info!(target: "umbel", %signal, "leaving the cluster");
-        let leave =
-            async { self.node.leave(system.announce_end(signal, leave_within).await).await };
+) -> Result<ShutdownReport, HostError> {
+    let work = async {
         tokio::select! {
-            report = leave => Ok(report),
-            signal = self.signals.next() => Err(HostError::Interrupted(signal)),
+            () = server.failed.notified() => {}
+            Some(never) = OptionFuture::from(renewal.map(Renewal::follow)) => match never {},
         }
-    }
-
-    /// Renews the certificates until a signal ends the node. Returns `None` if it stops without one.
-    async fn until_stopped(&mut self, mut watch: Option<CertificateWatch>) -> Option<Signal> {
-        let (hangup, has_files) = (Notify::new(), watch.is_some());
-        let renewing = async {
-            match &mut watch {
-                Some(watch) => watch.follow(|| hangup.notified()).await,
-                None => pending().await,
-            }
-        };
-        let signal = async {
-            loop {
-                match self.signals.next().await {
-                    Signal::Hangup if has_files => hangup.notify_one(),
-                    signal => return signal,
-                }
-            }
-        };
-        tokio::select! {
-            signal = signal => Some(signal),
-            () = self.node.system().stopped() => None,
-            never = renewing => match never {},
+    };
+    match process.run(work).await {
+        cause @ Cause::Signal(signal) => {
+            tracing::info!(target: "umbel", %signal, "leaving the cluster");
+            process.leave(&cause).await.map_err(HostError::Interrupted)
         }
+        Cause::Failed(()) => Ok(process.node.leave(process.leave_within).await),
+        Cause::Operator => Ok(process.node.system().final_report().await),
+        Cause::Stopped => Err(HostError::Stopped),
     }
 }
 

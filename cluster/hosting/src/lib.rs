@@ -30,6 +30,8 @@ mod files;
 mod host;
 mod http;
 mod probes;
+mod process;
+mod readiness;
 mod server;
 mod systemd;
 mod watch;
@@ -43,6 +45,10 @@ pub use watch::{CertificateWatch, Reread};
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::process::{Cause, Process};
+    pub use crate::readiness::check_node;
+    pub use crate::watch::Renewal;
+
     pub mod http {
         pub use crate::http::{Handler, Request, Response, plain, response, serve};
     }

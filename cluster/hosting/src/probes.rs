@@ -19,6 +19,7 @@ use umbel_cluster::Node;
 
 use crate::error::HostError;
 use crate::http::{self, plain};
+use crate::readiness::Readiness;
 use crate::systemd::notify;
 
 /// Longest time between two checks of the readiness.
@@ -56,16 +57,6 @@ struct Bound {
     listener: TcpListener,
     address: SocketAddr,
     thread: Option<RuntimeThread>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Readiness {
-    #[default]
-    Starting,
-    Alone,
-    OutsideQuorum,
-    Ready,
-    Leaving,
 }
 
 impl Probes {
@@ -129,7 +120,10 @@ impl Probes {
                 plain(503, "the application is hung; see `umbel why runtime_hung`")
             }
             "/healthz" => plain(200, "alive"),
-            "/readyz" => state.borrow().response(),
+            "/readyz" => match state.borrow().check() {
+                Ok(()) => plain(200, "ready"),
+                Err(reason) => plain(503, reason),
+            },
             _ => plain(404, "the paths are /healthz, /readyz and /metrics"),
         };
         probes.tasks.spawn(http::serve(
@@ -160,13 +154,8 @@ impl Probes {
             AbortOnDropHandle::new(node.runtimes().control.spawn(feed_watchdog(node.clone())));
         loop {
             let linked = node.linked();
-            if let Ok(view) = node.peers().await {
-                self.set(match node.owner() {
-                    _ if is_asked_to_leave(node) => Readiness::Leaving,
-                    Some(owner) if !owner.is_ready() => Readiness::OutsideQuorum,
-                    None if linked.is_empty() && !view.seeds.is_empty() => Readiness::Alone,
-                    _ => Readiness::Ready,
-                });
+            if let Some(readiness) = Readiness::of(node).await {
+                self.set(readiness);
             }
             let _ = timeout(INTERVAL, node.links_changed(&linked)).await;
         }
@@ -189,21 +178,6 @@ impl Probes {
                 *state = next;
             }
         });
-    }
-}
-
-impl Readiness {
-    fn response(self) -> http::Response {
-        let reason = match self {
-            Self::Ready => return plain(200, "ready"),
-            Self::Starting => "the program is starting",
-            Self::Alone => "not linked with any node; see `umbel status`",
-            Self::OutsideQuorum => {
-                "no lease, or not able to vote yet; see `umbel status` and `umbel voters`"
-            }
-            Self::Leaving => "leaving",
-        };
-        plain(503, reason)
     }
 }
 
@@ -233,10 +207,6 @@ async fn feed_watchdog(node: Node) {
         }
         sleep(INTERVAL).await;
     }
-}
-
-fn is_asked_to_leave(node: &Node) -> bool {
-    node.observer().is_some_and(|observer| observer.is_asked_to_leave())
 }
 
 async fn bind(address: &str) -> Result<Bound, HostError> {

@@ -2,7 +2,9 @@
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::sync::Arc;
 
+use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use umbel_cluster::Node;
@@ -50,11 +52,12 @@ impl CertificateWatch {
     }
 
     /// Reads the files at their interval until the node stops. Logs each change, and each error once.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
         let system = self.node.system().clone();
+        let renewal = Renewal { watch: self, request: Arc::default() };
         tokio::select! {
             () = system.stopped() => {}
-            never = self.follow(pending) => match never {},
+            never = renewal.follow() => match never {},
         }
     }
 
@@ -81,26 +84,6 @@ impl CertificateWatch {
         self.files = files;
     }
 
-    /// Reads the files at their interval, and whenever `request` completes.
-    pub(crate) async fn follow<F: Future<Output = ()>>(
-        &mut self,
-        request: impl Fn() -> F,
-    ) -> Infallible {
-        loop {
-            let is_asked = tokio::select! {
-                () = request() => true,
-                () = self.due() => false,
-            };
-            let Reread { changed, is_news } = self.reread().await;
-            match changed {
-                _ if !is_news && !is_asked => {}
-                Ok(true) => tracing::info!(target: "umbel", "certificates replaced"),
-                Ok(false) => tracing::info!(target: "umbel", "certificates unchanged"),
-                Err(why) => tracing::warn!(target: "umbel", %why, "certificates not replaced"),
-            }
-        }
-    }
-
     async fn rotate(&mut self) -> Result<bool, HostError> {
         // A volume that hangs must not hold a thread of the node.
         let mut files = self.files.clone();
@@ -115,5 +98,36 @@ impl CertificateWatch {
         }
         self.node.rotate(credentials).await?;
         Ok(true)
+    }
+}
+
+/// A watch that also reads its files on request, which a process makes at SIGHUP.
+pub struct Renewal {
+    /// The watch.
+    pub watch: CertificateWatch,
+    pub(crate) request: Arc<Notify>,
+}
+
+impl Renewal {
+    /// Waits until the files should be read. Returns whether a request is the reason.
+    pub async fn due(&self) -> bool {
+        tokio::select! {
+            () = self.request.notified() => true,
+            () = self.watch.due() => false,
+        }
+    }
+
+    /// Reads the files whenever they are due, and logs the outcomes.
+    pub(crate) async fn follow(mut self) -> Infallible {
+        loop {
+            let is_asked = self.due().await;
+            let Reread { changed, is_news } = self.watch.reread().await;
+            match changed {
+                _ if !is_news && !is_asked => {}
+                Ok(true) => tracing::info!(target: "umbel", "certificates replaced"),
+                Ok(false) => tracing::info!(target: "umbel", "certificates unchanged"),
+                Err(why) => tracing::warn!(target: "umbel", %why, "certificates not replaced"),
+            }
+        }
     }
 }

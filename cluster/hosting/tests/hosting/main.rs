@@ -8,6 +8,7 @@ mod certificates;
 mod hangs;
 mod readiness;
 mod serving;
+mod signals;
 mod volume;
 
 use std::net::SocketAddr;
