@@ -175,6 +175,7 @@ impl From<HostError> for Failure {
     fn from(why: HostError) -> Self {
         match why {
             HostError::Certs(why) => why.into(),
+            HostError::Start(why) => why.into(),
             HostError::NotValidNow { file, validity } => {
                 let [from, until] =
                     [validity.not_before, validity.not_after].map(|at| certs::date(at.as_secs()));

@@ -1,13 +1,14 @@
 //! `umbel node`: runs one node until a signal stops it.
 
+use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::OptionFuture;
 use serde_json::json;
-use umbel_actors::{Signal, Signals};
 use umbel_cluster::Node;
+use umbel_hosting::__private::{Cause, Process};
 use umbel_hosting::Probes;
 use umbel_protocol::{NodeId, PeerState};
 
@@ -23,9 +24,6 @@ mod events;
 
 /// The example configuration.
 pub(crate) const EXAMPLE: &str = include_str!("node/example.toml");
-
-/// Default time for a node to leave the cluster.
-const LEAVE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The arguments of `umbel node`.
 #[derive(Args, Debug)]
@@ -60,34 +58,39 @@ pub(crate) async fn run(args: NodeArgs) -> Result<(), Failure> {
 }
 
 async fn serve(config: &Config, file: &Path, events: Events) -> Result<(), Failure> {
-    let (name, builder) = config.builder(file)?;
+    let (name, host) = config.host(file)?;
     logging::start_as(config.log_format, config.log()?, Some(name))?;
-    let mut signals = Signals::new()?;
-    let probes = match &config.observe.listen {
-        Some(address) => Probes::listen(address).await?,
-        None => Probes::default(),
-    };
-    let node = builder.start().await?;
-    let observer = node.observer();
-    let leave_deadline = config.bounds.leave_deadline.map_or(LEAVE_DEADLINE, |span| span.0);
-    let mut certificates = Certificates::of(&node, config, file, &events)?;
-    let outcome = tokio::select! {
-        signal = until_stopped(&mut signals, certificates.as_mut()) => signal.map(|it| it.to_string()),
-        failure = follow(&node, &events, &probes) => match observer {
-            Some(observer) if observer.is_asked_to_leave() => Ok("asked by an operator".to_owned()),
-            _ => Err(failure),
-        },
-        never = probes.follow(&node) => match never {},
-    };
-    probes.leaving();
-    let left = tokio::select! {
-        report = node.leave(leave_deadline) => {
-            if report.is_clean() { Ok(()) } else {
-                let message = format!("the node lost work while it stopped within {leave_deadline:?}: {report}");
-                Err(Failure::new(message, "if it ran out of time, allow more with `bounds.leave_deadline`"))
-            }
+    let (mut process, renewal) = Process::start(host).await?;
+    let node = process.node.clone();
+    let probes = process.probes.clone();
+    let certificates =
+        renewal.map(|renewal| Certificates { node: &node, config, file, events: &events, renewal });
+    let work = async {
+        tokio::select! {
+            Some(Err(why)) = OptionFuture::from(certificates.map(Certificates::follow)) => why,
+            Err(why) = follow(&node, &events, &probes) => why,
+            never = probes.follow(&node) => match never {},
         }
-        signal = signals.next() => Err(Failure::Ended(signal.exit_status())),
+    };
+    let cause = process.run(work).await;
+    let left = match process.leave(&cause).await {
+        Ok(report) if report.is_clean() => Ok(()),
+        Ok(report) => Err(Failure::new(
+            format!(
+                "the node lost work while it stopped within {:?}: {report}",
+                process.leave_within
+            ),
+            "if it ran out of time, allow more with `bounds.leave_deadline`",
+        )),
+        Err(signal) => Err(Failure::Ended(signal.exit_status())),
+    };
+    let outcome = match cause {
+        Cause::Signal(signal) => Ok(signal.to_string()),
+        Cause::Operator => Ok("asked by an operator".to_owned()),
+        Cause::Failed(why) => Err(why),
+        Cause::Stopped => {
+            Err(Failure::new("the node has stopped by itself", "see why with RUST_LOG=debug"))
+        }
     };
     let reason = match &outcome {
         Ok(reason) => reason.clone(),
@@ -102,67 +105,28 @@ async fn serve(config: &Config, file: &Path, events: Events) -> Result<(), Failu
     outcome.map(drop).and(left)
 }
 
-/// Waits for a signal that stops the node. In the meantime, reloads its certificates when they
-/// change.
-async fn until_stopped(
-    signals: &mut Signals,
-    mut certificates: Option<&mut Certificates<'_>>,
-) -> Result<Signal, Failure> {
-    loop {
-        let look = async {
-            match &mut certificates {
-                Some(certificates) => certificates.due().await,
-                None => std::future::pending().await,
-            }
-        };
-        let signal = tokio::select! {
-            signal = signals.next() => Some(signal),
-            () = look => None,
-        };
-        match (signal, &mut certificates) {
-            (None, None) => {}
-            (None, Some(certificates)) => certificates.reread(false).await?,
-            (Some(Signal::Hangup), Some(certificates)) => certificates.reread(true).await?,
-            (Some(signal), _) => return Ok(signal),
-        }
+/// Prints the links of the node as they change. Returns only if the output cannot be written.
+async fn follow(node: &Node, events: &Events, probes: &Probes) -> Result<Infallible, Failure> {
+    started(node, events)?;
+    if let Some(address) = probes.address() {
+        let sentence = format!("probes and metrics are at http://{address}");
+        events.print(&sentence, json!({"event": "probes", "address": address}))?;
     }
-}
-
-/// Prints the links of the node as they change. Returns if the node's actor system stops, or if the
-/// output cannot be written.
-async fn follow(node: &Node, events: &Events, probes: &Probes) -> Failure {
-    let printing = async {
-        started(node, events)?;
-        if let Some(address) = probes.address() {
-            let sentence = format!("probes and metrics are at http://{address}");
-            events.print(&sentence, json!({"event": "probes", "address": address}))?;
+    let mut known: Vec<NodeId> = Vec::new();
+    loop {
+        let linked = node.links_changed(&known).await;
+        for peer in linked.iter().filter(|peer| !known.contains(peer)) {
+            let event = json!({"event": "linked", "node": peer.name.as_str(),
+                "incarnation": peer.incarnation.0});
+            events.print(&format!("linked with {peer}"), event)?;
         }
-        let mut known: Vec<NodeId> = Vec::new();
-        loop {
-            let linked = node.links_changed(&known).await;
-            for peer in linked.iter().filter(|peer| !known.contains(peer)) {
-                let event = json!({"event": "linked", "node": peer.name.as_str(),
-                    "incarnation": peer.incarnation.0});
-                events.print(&format!("linked with {peer}"), event)?;
-            }
-            for peer in known.iter().filter(|peer| !linked.contains(peer)) {
-                let reason = reason(node, peer).await;
-                let event = json!({"event": "unlinked", "node": peer.name.as_str(),
-                    "incarnation": peer.incarnation.0, "reason": reason});
-                events.print(&format!("no longer linked with {peer}: {reason}"), event)?;
-            }
-            known = linked;
+        for peer in known.iter().filter(|peer| !linked.contains(peer)) {
+            let reason = reason(node, peer).await;
+            let event = json!({"event": "unlinked", "node": peer.name.as_str(),
+                "incarnation": peer.incarnation.0, "reason": reason});
+            events.print(&format!("no longer linked with {peer}: {reason}"), event)?;
         }
-    };
-    tokio::select! {
-        result = printing => match result {
-            Err(why) => why,
-            Ok(never) => never,
-        },
-        () = node.system().stopped() => Failure::new(
-            "the node has stopped by itself",
-            "see why with RUST_LOG=debug",
-        ),
+        known = linked;
     }
 }
 

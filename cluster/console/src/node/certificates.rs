@@ -1,11 +1,12 @@
 //! The certificates of `umbel node`: their section of the configuration, and their events.
 
+use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 
 use serde_json::json;
 use umbel_cluster::Node;
-use umbel_hosting::CertificateWatch;
+use umbel_hosting::__private::Renewal;
 
 use crate::certs;
 use crate::failure::Failure;
@@ -14,40 +15,31 @@ use crate::node::events::Events;
 
 /// Reloads the certificates of a running node when their files change.
 pub(super) struct Certificates<'a> {
-    node: &'a Node,
+    pub(super) node: &'a Node,
     /// The configuration that the node was started with, and its file.
-    config: &'a Config,
-    file: &'a Path,
-    events: &'a Events,
-    watch: CertificateWatch,
+    pub(super) config: &'a Config,
+    pub(super) file: &'a Path,
+    pub(super) events: &'a Events,
+    pub(super) renewal: Renewal,
 }
 
-impl<'a> Certificates<'a> {
-    /// Returns `None` if the configuration in `file` has no certificates.
-    pub(super) fn of(
-        node: &'a Node,
-        config: &'a Config,
-        file: &'a Path,
-        events: &'a Events,
-    ) -> Result<Option<Self>, Failure> {
-        let Some(certs) = &config.certs else { return Ok(None) };
-        let watch = CertificateWatch::new(node, certs.files(file)?);
-        Ok(Some(Self { node, config, file, events, watch }))
-    }
-
-    /// Waits until the files are due to be checked.
-    pub(super) async fn due(&self) {
-        self.watch.due().await;
+impl Certificates<'_> {
+    /// Reads the files whenever they are due. Returns only if the output cannot be written.
+    pub(super) async fn follow(mut self) -> Result<Infallible, Failure> {
+        loop {
+            let asked = self.renewal.due().await;
+            self.reread(asked).await?;
+        }
     }
 
     /// Reads the files, and applies any changes. If the operator has `asked` for it with a signal,
     /// reads the configuration again first, and reports the outcome even if nothing has changed.
-    pub(super) async fn reread(&mut self, asked: bool) -> Result<(), Failure> {
+    async fn reread(&mut self, asked: bool) -> Result<(), Failure> {
         let restart_for = match if asked { self.reread_config() } else { Ok(Vec::new()) } {
             Ok(keys) => keys,
             Err(why) => return Ok(self.report_error(&why.line())?),
         };
-        let reread = self.watch.reread().await;
+        let reread = self.renewal.watch.reread().await;
         match reread.changed {
             _ if !reread.is_news && !asked => {}
             Ok(changed) => self.report_used(changed, &restart_for)?,
@@ -61,7 +53,7 @@ impl<'a> Certificates<'a> {
     fn reread_config(&mut self) -> Result<Vec<&'static str>, Failure> {
         let config = Config::read(self.file)?;
         if let Some(certs) = &config.certs {
-            self.watch.set_files(certs.files(self.file)?);
+            self.renewal.watch.set_files(certs.files(self.file)?);
         }
         Ok(config.needing_restart(self.config))
     }

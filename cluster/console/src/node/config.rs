@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer};
 use umbel_cluster::{ListDates, Node, NodeBuilder, NodeConfig, Observe, Permission};
 use umbel_config::{ConfigError, ConfigReader, Source, environment, read_text};
-use umbel_hosting::CertificateFiles;
+use umbel_hosting::{CertificateFiles, Host, HostBuilder};
 
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
@@ -34,6 +34,9 @@ const OTHER_VARIABLES: &[&str] = &[
 /// Prefixes of the variables for the configurations of agents, services and module runtimes.
 const OTHER_PREFIXES: [&str; 3] = ["UMBEL_AGENTS_", "UMBEL_SERVICES_", "UMBEL_RUNTIME_"];
 
+/// Default time for a node to leave the cluster.
+const LEAVE_DEADLINE: Duration = Duration::from_secs(10);
+
 const SEE: &str = "see `umbel node --example-config`";
 
 /// A node's configuration, from its file and the environment.
@@ -49,20 +52,20 @@ pub(crate) struct Config {
     join: Vec<String>,
     pub(crate) log: Option<String>,
     #[serde(default)]
-    pub(crate) bounds: Bounds,
+    bounds: Bounds,
     #[serde(default)]
     pub(crate) log_format: LogFormat,
     #[serde(default)]
-    pub(crate) observe: Observing,
+    observe: Observing,
 }
 
 /// The access of operators and monitors to the node.
 #[derive(Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Observing {
+struct Observing {
     enabled: Option<bool>,
     allow: Option<Vec<Permission>>,
-    pub(crate) listen: Option<String>,
+    listen: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
@@ -79,7 +82,7 @@ pub(crate) struct Certs {
 /// The limits of a node that can be configured.
 #[derive(Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Bounds {
+struct Bounds {
     silence_max: Option<Span>,
     ping_interval: Option<Span>,
     handshake_deadline: Option<Span>,
@@ -90,7 +93,7 @@ pub(crate) struct Bounds {
     bulk_bytes_min: Option<usize>,
     message_bytes_max: Option<usize>,
     peers_max: Option<usize>,
-    pub(crate) leave_deadline: Option<Span>,
+    leave_deadline: Option<Span>,
 }
 
 impl Config {
@@ -108,8 +111,21 @@ impl Config {
         read.map(|(config, _)| config).map_err(|why| failure(&why, file))
     }
 
-    /// Returns the node's name and its builder. Paths are relative to the directory of `file`.
-    pub(crate) fn builder(&self, file: &Path) -> Result<(String, NodeBuilder), Failure> {
+    /// Returns the node's name and its host. Paths are relative to the directory of `file`.
+    pub(crate) fn host(&self, file: &Path) -> Result<(String, HostBuilder), Failure> {
+        let (name, node) = self.node(file)?;
+        let leave_within = self.bounds.leave_deadline.map_or(LEAVE_DEADLINE, |span| span.0);
+        let mut host = Host::builder(node).leave_within(leave_within);
+        if let Some(certs) = &self.certs {
+            host = host.certificates(certs.files(file)?);
+        }
+        if let Some(address) = &self.observe.listen {
+            host = host.probes(address);
+        }
+        Ok((name, host))
+    }
+
+    fn node(&self, file: &Path) -> Result<(String, NodeBuilder), Failure> {
         let (name, mut builder) = match (self.dev.unwrap_or_default(), &self.certs, &self.name) {
             (true, Some(_), _) => {
                 let message = "`dev` and `certs` are both set";
@@ -257,7 +273,7 @@ fn failure(why: &ConfigError, file: &Path) -> Failure {
 
 /// A duration with units. `0s` is allowed, since it means "never" for some keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Span(pub(crate) Duration);
+struct Span(Duration);
 
 impl fmt::Debug for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
