@@ -148,6 +148,7 @@ mod view;
 #[doc(hidden)]
 pub mod __private {
     pub use crate::config::{AppSection, ClusterSection, Mode, ObserveSection};
+    pub use crate::options::SHUTDOWN_DELAY;
     pub use crate::part::Part;
 }
 

@@ -3,6 +3,9 @@ use std::time::Duration;
 use umbel_actors::Backoff;
 use umbel_actors::supervision::Intensity;
 
+/// The default shutdown delay in Kubernetes and in a cluster. A load balancer needs up to this time to stop sending requests.
+pub const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
+
 /// Time limits and restart limits of a runtime's modules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuntimeOptions {

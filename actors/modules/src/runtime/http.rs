@@ -14,7 +14,6 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use umbel_actors::Signal;
 use umbel_actors::supervision::__private::contained;
 use umbel_http::__private::Group;
 use umbel_http::{HttpServer, Problem, Routes};
@@ -27,13 +26,10 @@ use super::lifecycle::InstanceStatus;
 use super::parts::{HttpParts, RouterLayer};
 use super::requests::PendingRequests;
 use crate::error::LoadError;
+use crate::options::SHUTDOWN_DELAY;
 
 /// The environment variable that Kubernetes sets in each container.
 const KUBERNETES: &str = "KUBERNETES_SERVICE_HOST";
-
-/// The default shutdown delay in Kubernetes, which needs up to this time to stop sending requests
-/// to a pod.
-const POD_SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
 
 /// The table of the modules' routes, and the servers.
 #[derive(Default)]
@@ -66,7 +62,7 @@ pub(super) struct PreparedRoutes(Vec<(String, Router)>);
 impl Http {
     pub(super) fn new(parts: &HttpParts) -> Self {
         let default = match std::env::var_os(KUBERNETES) {
-            Some(_) => POD_SHUTDOWN_DELAY,
+            Some(_) => SHUTDOWN_DELAY,
             None => Duration::ZERO,
         };
         let shutdown_delay = parts.shutdown_delay.unwrap_or(default);
@@ -85,22 +81,16 @@ impl Http {
     }
 
     /// Makes `/readyz` answer 503 and keeps serving until load balancers have had time to notice.
-    /// Returns the rest of `within`. Does nothing unless the signal is SIGTERM, because a person at
-    /// a terminal should not have to wait. Several calls share one delay.
-    pub(super) async fn announce_shutdown(&self, signal: Signal, within: Duration) -> Duration {
-        let delay = match signal {
-            Signal::Terminate => self.shutdown_delay.min(within / 2),
-            _ => Duration::ZERO,
-        };
+    /// Takes at most half of `within`. Several calls share one delay.
+    pub(super) async fn announce_shutdown(&self, within: Duration) {
+        let delay = self.shutdown_delay.min(within / 2);
         match self.serving() {
             Some(server) if !delay.is_zero() => server.announce_shutdown(),
-            _ => return within,
+            _ => return,
         }
-        let now = Instant::now();
-        let end = *self.delay_end.get_or_init(|| now + delay);
-        let delay = end.saturating_duration_since(now).min(delay);
-        tokio::time::sleep_until(now + delay).await;
-        within - delay
+        let own_end = Instant::now() + delay;
+        let first_end = *self.delay_end.get_or_init(|| own_end);
+        tokio::time::sleep_until(first_end.min(own_end)).await;
     }
 
     /// Returns the server for the modules' routes while it accepts connections.

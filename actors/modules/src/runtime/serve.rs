@@ -8,7 +8,7 @@ use umbel_http::{HttpOptions, HttpServer, Readiness, Routes};
 
 use super::admin;
 use super::admin_token::AdminToken;
-use super::parts::{Condition, HttpParts};
+use super::parts::HttpParts;
 use super::shared::Shared;
 use crate::config::HttpConfig;
 use crate::error::{LoadError, StartRuntimeError};
@@ -48,15 +48,7 @@ impl Shared {
         let mut server = HttpServer::builder(self.http.routes())
             .listen(config.listen.as_str())
             .options(options.clone())
-            .ready(move || {
-                let add = |all: Readiness, (name, check): &(&str, Condition)| {
-                    with_part(all, name, check())
-                };
-                readiness(
-                    for_readiness.clone(),
-                    parts.conditions.iter().fold(Readiness::new(), add),
-                )
-            });
+            .ready(move || readiness(for_readiness.clone()));
         if let Some(metrics) = parts.metrics {
             server = server.metrics(metrics);
         }
@@ -81,14 +73,32 @@ impl Shared {
         self.http.set_servers(modules, admin);
         Ok(())
     }
+
+    /// Returns an error with the reason if the runtime is starting, stopping or stopped.
+    fn is_ready(&self) -> Result<(), String> {
+        if self.ended.borrow().is_some() {
+            return Err("it has stopped".to_owned());
+        }
+        if self.stopping.borrow().is_some() {
+            return Err("it is stopping".to_owned());
+        }
+        match self.is_started.load(Ordering::Acquire) {
+            true => Ok(()),
+            false => Err("it is starting".to_owned()),
+        }
+    }
 }
 
-/// Checks the readiness of the runtime, its modules and its database.
-async fn readiness(runtime: Weak<Shared>, so_far: Readiness) -> Readiness {
+/// Checks the application's conditions, the runtime, its modules and its database.
+async fn readiness(runtime: Weak<Shared>) -> Readiness {
     let Some(runtime) = runtime.upgrade() else {
         return Readiness::new().unready("runtime", "it has stopped");
     };
-    let mut readiness = with_part(so_far, "runtime", runtime.is_ready());
+    let mut readiness = Readiness::new();
+    for (name, check) in &runtime.http_parts.conditions {
+        readiness = with_part(readiness, name, check());
+    }
+    readiness = with_part(readiness, "runtime", runtime.is_ready());
     for health in runtime.table.health_of(|instance| !instance.context.is_optional()).await {
         readiness = with_part(readiness, &health.module, health.why.map_or(Ok(()), Err));
     }

@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-#[cfg(feature = "http")]
-use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -58,21 +56,6 @@ impl Shared {
         let generation = generations.entry(module.to_owned()).or_default();
         *generation += 1;
         *generation
-    }
-
-    /// Returns an error with the reason if the runtime is starting, stopping or stopped.
-    #[cfg(feature = "http")]
-    pub(super) fn is_ready(&self) -> Result<(), String> {
-        if self.ended.borrow().is_some() {
-            return Err("it has stopped".to_owned());
-        }
-        if self.stopping.borrow().is_some() {
-            return Err("it is stopping".to_owned());
-        }
-        match self.is_started.load(Ordering::Acquire) {
-            true => Ok(()),
-            false => Err("it is starting".to_owned()),
-        }
     }
 
     /// Waits until the runtime begins to stop.

@@ -31,9 +31,7 @@ impl Staged for Shared {
             match stage {
                 Stage::Unready => {
                     #[cfg(feature = "http")]
-                    self.http
-                        .announce_shutdown(umbel_actors::Signal::Terminate, deadline.left())
-                        .await;
+                    self.http.announce_shutdown(deadline.left()).await;
                 }
                 Stage::Close => self.close(deadline.left()).await,
                 _ => {
