@@ -110,48 +110,6 @@ impl App {
         &self.0.process.folder
     }
 
-    /// Returns the database. In a cluster with voters and without a configured database, each query fails.
-    #[cfg(feature = "database")]
-    #[must_use]
-    pub fn database(&self) -> &umbel_database::Database {
-        &self.0.data.database
-    }
-
-    /// Returns the store of the durable actors, which is in the [database](Self::database).
-    #[cfg(feature = "durable")]
-    #[must_use]
-    pub fn store(&self) -> &umbel_durable_sql::SqlStore {
-        &self.0.data.store
-    }
-
-    /// Returns the durable actors of all kinds.
-    #[cfg(feature = "durable")]
-    #[must_use]
-    pub fn durables(&self) -> &umbel_durable::Durables {
-        &self.0.durables
-    }
-
-    /// Returns the node. That of a single production process has no address and no peers.
-    #[cfg(feature = "ownership")]
-    #[must_use]
-    pub fn node(&self) -> &umbel_cluster::Node {
-        &self.0.process.node
-    }
-
-    /// Returns the ownership of the node.
-    #[cfg(feature = "ownership")]
-    #[must_use]
-    pub fn ownership(&self) -> &umbel_ownership::Ownership {
-        &self.0.ownership
-    }
-
-    /// Returns the addresses of the HTTP server. Empty if there are no routes and no configured address.
-    #[cfg(feature = "http")]
-    #[must_use]
-    pub fn http_addresses(&self) -> Vec<std::net::SocketAddr> {
-        self.runtime().http_addresses()
-    }
-
     /// Ends the application in order. The report lists the work that had not finished after `within`.
     ///
     /// The end waits for the turns of durable actors, so a turn must spawn this call instead of awaiting it.
@@ -196,17 +154,6 @@ impl App {
     /// Returns whether the nodes may be on several machines.
     pub(crate) fn is_clustered(&self) -> bool {
         self.0.settings.deployment == Deployment::Cluster
-    }
-
-    /// Fails if the deployment has no database.
-    #[cfg(feature = "database")]
-    pub(crate) fn require_database(&self) -> Result<(), Failure> {
-        if self.0.data.is_absent {
-            return Err(Failure::new(
-                "it needs a database, and this cluster has none: set DATABASE_URL",
-            ));
-        }
-        Ok(())
     }
 }
 

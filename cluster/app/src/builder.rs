@@ -5,8 +5,6 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-#[cfg(feature = "ownership")]
-use umbel_cluster::NodeBuilder;
 use umbel_modules::{
     ENVIRONMENT_PREFIX, Failure, Module, Registration, RuntimeBuilder, RuntimeConfig,
 };
@@ -62,23 +60,6 @@ impl AppBuilder {
         self
     }
 
-    /// Adds routes, whose handlers can take `State<App>`.
-    #[cfg(feature = "http")]
-    pub fn routes(self, routes: axum::Router<App>) -> Self {
-        self.register(move |module| {
-            let app = App::of(module.context())?;
-            module.routes(routes.clone().with_state(app));
-            Ok(())
-        })
-    }
-
-    /// Adds migrations, which run before any part starts. The database records them under the application's name.
-    #[cfg(feature = "database")]
-    pub fn migrations(mut self, migrations: &[umbel_database::Migration]) -> Self {
-        self.own.migrations.extend_from_slice(migrations);
-        self
-    }
-
     /// Sets the configuration, instead of `NAME.toml` and the `UMBEL_RUNTIME_` variables. `DATABASE_URL` and `PORT`
     /// apply only if it has no database or no HTTP server.
     pub fn config(mut self, config: RuntimeConfig) -> Self {
@@ -112,32 +93,6 @@ impl AppBuilder {
         change: impl FnOnce(RuntimeBuilder) -> RuntimeBuilder + Send + 'static,
     ) -> Self {
         self.runtime.push(Box::new(change));
-        self
-    }
-}
-
-#[cfg(feature = "ownership")]
-impl AppBuilder {
-    /// Sets the program's version, which `umbel members` shows.
-    pub fn version(self, version: impl Into<String>) -> Self {
-        let version = version.into();
-        self.with_node(|node| node.version(version))
-    }
-
-    /// Changes the node after the settings were applied, for example its limits or the permissions of operators.
-    pub fn with_node(
-        mut self,
-        change: impl FnOnce(NodeBuilder) -> NodeBuilder + Send + 'static,
-    ) -> Self {
-        self.node.changes.push(Box::new(change));
-        self
-    }
-
-    /// Places the application on a simulated machine. All machines share `folder`.
-    #[doc(hidden)]
-    pub fn simulated(mut self, node: NodeBuilder, folder: &Path) -> Self {
-        self.place = Place::Simulated(folder.to_owned());
-        self.node.simulated = Some(node);
         self
     }
 }

@@ -7,9 +7,9 @@ use umbel_actors::__private::stages::Stage;
 use umbel_database::sqlx::{Executor, Row};
 use umbel_database::{Database, DatabaseUrl};
 use umbel_modules::DatabaseConfig;
-#[cfg(feature = "durable")]
-use {umbel_actors::System, umbel_durable::Durables, umbel_durable_sql::SqlStore};
 
+use crate::app::App;
+use crate::builder::AppBuilder;
 use crate::closing::Closing;
 use crate::error::AppError;
 use crate::progress::Progress;
@@ -18,11 +18,47 @@ use crate::settings::{Deployment, Settings};
 /// Interval at which a start asks a read-only server again.
 const READ_ONLY_INTERVAL: Duration = Duration::from_millis(500);
 
+impl App {
+    /// Returns the database. In a cluster with voters and without a configured database, each query fails.
+    #[must_use]
+    pub fn database(&self) -> &Database {
+        &self.0.data.database
+    }
+
+    /// Fails if the deployment has no database.
+    #[cfg(any(feature = "durable", feature = "cluster-agents"))]
+    pub(crate) fn require_database(&self) -> Result<(), umbel_modules::Failure> {
+        if self.0.data.is_absent {
+            return Err(umbel_modules::Failure::new(
+                "it needs a database, and this cluster has none: set DATABASE_URL",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl AppBuilder {
+    /// Adds migrations, which run before any part starts. The database records them under the application's name.
+    pub fn migrations(mut self, migrations: &[umbel_database::Migration]) -> Self {
+        self.own.migrations.extend_from_slice(migrations);
+        self
+    }
+}
+
+impl Settings {
+    /// Returns the database. Voters on several machines cannot share the default file, so they may have none.
+    pub(crate) fn database(&self) -> Option<DatabaseConfig> {
+        let file =
+            || DatabaseConfig::new(DatabaseUrl::file(self.path(format!("{}.db", self.name))));
+        self.config.database.clone().or_else(|| self.cluster.voters.is_empty().then(file))
+    }
+}
+
 /// The application's database.
 pub(crate) struct Data {
     pub(crate) database: Database,
     #[cfg(feature = "durable")]
-    pub(crate) store: SqlStore,
+    pub(crate) store: umbel_durable_sql::SqlStore,
     /// True if the deployment has no database. This one is then in memory and closed, so that each use fails.
     pub(crate) is_absent: bool,
 }
@@ -51,7 +87,9 @@ impl Data {
             }
             #[cfg(feature = "durable")]
             let store = {
-                let store = SqlStore::new(database.clone()).await.map_err(AppError::start)?;
+                let store = umbel_durable_sql::SqlStore::new(database.clone())
+                    .await
+                    .map_err(AppError::start)?;
                 let locked = store.clone();
                 closing.finally(move || locked.unlock());
                 store
@@ -68,27 +106,6 @@ impl Data {
         };
         let what = format!("the database {}", config.url);
         progress.waiting_for(move || what.clone(), opening).await
-    }
-
-    /// Starts the durable actors if they need no ownership. The lock of SQLite's file then refuses a second process.
-    #[cfg(feature = "durable")]
-    pub(crate) async fn local_durables(
-        &self,
-        settings: &Settings,
-        system: &System,
-    ) -> Result<Option<Durables>, AppError> {
-        let is_alone = !cfg!(feature = "ownership") || settings.deployment == Deployment::Alone;
-        let system = if self.is_absent {
-            // On the application's system, `umbel status` would report the closed database as an outage.
-            let stopped = System::new("no-database");
-            stopped.shutdown(settings.shutdown_within()).await;
-            stopped
-        } else if is_alone && !settings.has_postgres() {
-            system.clone()
-        } else {
-            return Ok(None);
-        };
-        Durables::start(&system, self.store.clone()).await.map(Some).map_err(AppError::start)
     }
 }
 

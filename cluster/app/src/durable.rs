@@ -1,10 +1,11 @@
-//! The kinds of durable actors that a module owns.
+//! The durable actors of an application, and the kinds that a module owns.
 
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use umbel_actors::System;
 use umbel_actors::methods::Interface;
 use umbel_durable::__private::OwnedKind;
 use umbel_durable::{Actors, Durable, Durables, Implements, Options};
@@ -12,6 +13,9 @@ use umbel_modules::__private::Part;
 use umbel_modules::{Failure, ModuleContext, Registration};
 
 use crate::app::App;
+use crate::database::Data;
+use crate::error::AppError;
+use crate::settings::{Deployment, Settings};
 
 impl App {
     /// Returns the handle of the durable actor with this key, wherever it runs. The handle outlasts reloads.
@@ -24,6 +28,40 @@ impl App {
     #[must_use]
     pub fn actors<A: Durable>(&self) -> Actors<A> {
         self.durables().actors()
+    }
+
+    /// Returns the store of the durable actors, which is in the [database](Self::database).
+    #[must_use]
+    pub fn store(&self) -> &umbel_durable_sql::SqlStore {
+        &self.0.data.store
+    }
+
+    /// Returns the durable actors of all kinds.
+    #[must_use]
+    pub fn durables(&self) -> &Durables {
+        &self.0.durables
+    }
+}
+
+impl Data {
+    /// Starts the durable actors if they need no ownership. The lock of SQLite's file then refuses a second process.
+    pub(crate) async fn local_durables(
+        &self,
+        settings: &Settings,
+        system: &System,
+    ) -> Result<Option<Durables>, AppError> {
+        let is_alone = !cfg!(feature = "ownership") || settings.deployment == Deployment::Alone;
+        let system = if self.is_absent {
+            // On the application's system, `umbel status` would report the closed database as an outage.
+            let stopped = System::new("no-database");
+            stopped.shutdown(settings.shutdown_within()).await;
+            stopped
+        } else if is_alone && !settings.has_postgres() {
+            system.clone()
+        } else {
+            return Ok(None);
+        };
+        Durables::start(&system, self.store.clone()).await.map(Some).map_err(AppError::start)
     }
 }
 

@@ -29,6 +29,8 @@ mod database;
 mod durable;
 mod end;
 mod error;
+#[cfg(feature = "http")]
+mod http;
 mod log;
 #[cfg(all(feature = "database", feature = "ownership"))]
 mod members;

@@ -1,37 +1,76 @@
 //! The node of an application, and its ownership.
 
+mod settings;
 mod slot;
 
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use umbel_actors::storage::DirStorage;
 use umbel_cluster::{
-    Authority, ClusterName, Dns, Identity, IssueOptions, MemoryNetwork, Node, NodeBuilder,
-    NodeName, Observe,
+    Authority, ClusterName, Identity, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeName,
+    Observe,
 };
-use umbel_hosting::{CertificateFiles, Host, HostError};
+use umbel_hosting::{CertificateFiles, HostError};
 use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
 
 use self::slot::{Neighbours, Slot};
+use crate::app::App;
+use crate::builder::AppBuilder;
 use crate::closing::Closing;
 use crate::error::AppError;
 use crate::process::{Cause, Process, Running, start_system, without_signals};
 use crate::progress::Progress;
 use crate::settings::{Deployment, Place, Settings};
 
-/// Pods that start together enter DNS one after the other, so it is asked often.
-const DNS_INTERVAL: Duration = Duration::from_secs(2);
-
 /// The folder of a voter's journal, within the folder of its node.
 const VOTER_FOLDER: &str = "voter";
+
+impl App {
+    /// Returns the node. That of a single production process has no address and no peers.
+    #[must_use]
+    pub fn node(&self) -> &Node {
+        &self.0.process.node
+    }
+
+    /// Returns the ownership of the node.
+    #[must_use]
+    pub fn ownership(&self) -> &Ownership {
+        &self.0.ownership
+    }
+}
+
+impl AppBuilder {
+    /// Sets the program's version, which `umbel members` shows.
+    pub fn version(self, version: impl Into<String>) -> Self {
+        let version = version.into();
+        self.with_node(|node| node.version(version))
+    }
+
+    /// Changes the node after the settings were applied, for example its limits or the permissions of operators.
+    pub fn with_node(
+        mut self,
+        change: impl FnOnce(NodeBuilder) -> NodeBuilder + Send + 'static,
+    ) -> Self {
+        self.node.changes.push(Box::new(change));
+        self
+    }
+
+    /// Places the application on a simulated machine. All machines share `folder`.
+    #[doc(hidden)]
+    pub fn simulated(mut self, node: NodeBuilder, folder: &Path) -> Self {
+        self.place = Place::Simulated(folder.to_owned());
+        self.node.simulated = Some(node);
+        self
+    }
+}
 
 /// The program's part in the configuration of its node.
 #[derive(Default)]
 pub(crate) struct NodePlan {
     /// The node of a simulated machine.
-    pub(crate) simulated: Option<NodeBuilder>,
-    pub(crate) changes: Vec<Box<dyn FnOnce(NodeBuilder) -> NodeBuilder + Send>>,
+    simulated: Option<NodeBuilder>,
+    changes: Vec<Box<dyn FnOnce(NodeBuilder) -> NodeBuilder + Send>>,
 }
 
 impl NodePlan {
@@ -41,8 +80,8 @@ impl NodePlan {
         settings: &Settings,
         closing: &Closing,
     ) -> Result<(Process, Running), AppError> {
-        let observe = observe(settings)?;
-        let files = certificates(settings);
+        let observe = settings.observe()?;
+        let files = settings.certificates();
         let mut slot = None;
         let mut system = None;
         let builder = match self.simulated {
@@ -65,15 +104,16 @@ impl NodePlan {
                 builder.system(system.insert(start_system(name.as_str(), settings)).clone())
             }
         };
-        let builder = configured(builder, observe, settings);
+        let builder = settings.node(builder, observe);
         let builder = self.changes.into_iter().fold(builder, |it, change| change(it));
         #[cfg(feature = "database")]
-        let (builder, members) = if files.is_some() && settings.has_postgres() {
-            let members = crate::members::Members::default();
-            (builder.discover(members.clone()), Some(members))
-        } else {
-            (builder, None)
-        };
+        let (builder, members) =
+            if settings.deployment == Deployment::Cluster && settings.has_postgres() {
+                let members = crate::members::Members::default();
+                (builder.discover(members.clone()), Some(members))
+            } else {
+                (builder, None)
+            };
         let started = async {
             let (node, running) = host(builder, files, settings).await.map_err(AppError::start)?;
             if let Some(mut slot) = slot {
@@ -108,14 +148,7 @@ async fn host(
         let running = without_signals(node.system().clone());
         return Ok((node, running));
     }
-    let mut host = Host::builder(node).leave_within(settings.shutdown_within());
-    if let Some(files) = files {
-        host = host.certificates(files);
-    }
-    if let Some(address) = &settings.app.probes {
-        host = host.probes(address);
-    }
-    let host = host.start().await?;
+    let host = settings.host(node, files).start().await?;
     if let Some(address) = host.probes_address() {
         tracing::info!(target: "umbel", "the probes are at http://{address}");
     }
@@ -128,26 +161,6 @@ async fn host(
         }
     };
     Ok((node, Box::pin(running)))
-}
-
-/// Returns the files as `umbel certs` names them if the node has a name, and else as cert-manager does.
-fn certificates(settings: &Settings) -> Option<CertificateFiles> {
-    let folder = settings.path(settings.cluster.certificates.as_ref()?);
-    let pem = |name: &str| folder.join(format!("{name}.pem"));
-    let files = match &settings.cluster.node {
-        Some(node) => CertificateFiles::new(pem(node), pem(&format!("{node}-key")), pem("ca")),
-        None => CertificateFiles::in_directory(&folder),
-    };
-    let authority_key = pem("ca-key");
-    if authority_key.exists() {
-        tracing::warn!(target: "umbel", "{} lets its holder create any node of the cluster; move it off this node, which does not need it", authority_key.display());
-    }
-    let revoked = pem("revoked");
-    if revoked.symlink_metadata().is_ok() {
-        return Some(files.revocation_lists(revoked));
-    }
-    tracing::info!(target: "umbel", "{} does not exist, so no certificate is revoked until it appears", revoked.display());
-    Some(files.later_revocation_lists(revoked))
 }
 
 /// Returns a node on a network in memory, which no other node has.
@@ -168,38 +181,6 @@ fn development(name: &NodeName, settings: &Settings) -> Result<NodeBuilder, AppE
     let credentials = Authority::load_or_create(settings.folder().join(".authority"), cluster)
         .and_then(|authority| authority.issue(name, &IssueOptions::new()));
     Ok(node.credentials(credentials.map_err(AppError::start)?))
-}
-
-/// Returns the options of the observer, or `None` if the node keeps its own.
-fn observe(settings: &Settings) -> Result<Option<Observe>, AppError> {
-    let section = settings.config.observe.as_ref();
-    let names = section.map(|it| it.allow.clone()).unwrap_or_default();
-    let allowed: Vec<_> = serde_json::from_value(names.into())
-        .map_err(|why| AppError::Start(format!("`observe.allow`: {why}")))?;
-    let observe = allowed.into_iter().fold(Observe::new(), Observe::allow);
-    Ok(match settings.place {
-        Place::Process => section.is_some().then_some(observe),
-        Place::Isolated(_) => Some(observe.without_socket()),
-        Place::Simulated(_) => None,
-    })
-}
-
-/// Applies the sections `[cluster]` and `[observe]`.
-fn configured(mut node: NodeBuilder, observe: Option<Observe>, settings: &Settings) -> NodeBuilder {
-    let cluster = &settings.cluster;
-    if let Some(address) = &cluster.listen {
-        node = node.listen(address);
-    }
-    if let Some(address) = &cluster.advertise {
-        node = node.advertise(address);
-    }
-    if let Some(name) = &cluster.dns {
-        node = node.discover(Dns::new(name).every(DNS_INTERVAL));
-    }
-    if let Some(observe) = observe {
-        node = node.observe(observe);
-    }
-    cluster.roles.iter().fold(node.join(&cluster.join), NodeBuilder::role)
 }
 
 /// Warns if a single production process finds its file of SQLite, but not its epochs. Call it before either is opened.
@@ -235,20 +216,7 @@ pub(crate) async fn start_ownership(
     if is_alone && !(cfg!(feature = "durable") && settings.has_postgres()) {
         voters.push(process.node.id().name.to_string());
     }
-    let mut builder =
-        Ownership::builder(&process.node).long_leave().start_within(settings.start_within());
-    if let Some(lease) = settings.cluster.lease {
-        builder = builder.lease(lease);
-    }
-    if let Some(time) = settings.cluster.freeze_max {
-        builder = builder.freeze_max(time);
-    }
-    if let Some(time) = settings.cluster.move_within {
-        builder = builder.move_within(time);
-    }
-    if settings.cluster.join_only {
-        builder = builder.join_only();
-    }
+    let builder = settings.ownership(&process.node);
     if settings.cluster.non_voting {
         return builder.voters(voters).start().await.map_err(AppError::start);
     }

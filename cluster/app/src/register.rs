@@ -13,9 +13,7 @@ use umbel_services::{Failure, Service, ServiceHost};
 
 use crate::builder::AppBuilder;
 #[cfg(feature = "durable")]
-use crate::projections::Projection;
-#[cfg(feature = "durable")]
-use crate::stored::{Delivery, StoredEvent};
+use crate::{Delivery, Projection, StoredEvent};
 
 /// The parts that a module of an [`App`](crate::App) can own, besides those of [`Registration`] itself.
 ///
@@ -144,35 +142,31 @@ impl Register for Registration {
     }
 }
 
+#[cfg(feature = "durable")]
 impl AppBuilder {
     /// Runs a kind of durable actors. [`App::get`](crate::App::get) returns one of them.
-    #[cfg(feature = "durable")]
     pub fn durable<A: Durable>(self) -> Self {
         self.durable_with::<A>(Options::new())
     }
 
     /// Runs a kind of durable actors with options.
-    #[cfg(feature = "durable")]
     pub fn durable_with<A: Durable>(self, options: Options) -> Self {
         self.with(options, |module, options| module.durable_with::<A>(options))
     }
 
     /// Adds a resource for the turns of all kinds that are registered here. The `App`, the `ModuleContext` and the
     /// `ServiceManager` always are resources.
-    #[cfg(feature = "durable")]
     pub fn resource<T: Clone + Send + Sync + 'static>(self, value: T) -> Self {
         self.with(value, |module, value| module.resource(value))
     }
 
     /// Keeps tables up to date with the events of a kind. The name identifies its stored position.
-    #[cfg(feature = "durable")]
     pub fn projection<A: Durable>(self, name: &str, apply: impl Projection) -> Self {
         let name = name.to_owned();
         self.with(apply, move |module, apply| module.projection::<A>(&name, apply))
     }
 
     /// Handles each stored event of a type on one replica, with retries.
-    #[cfg(feature = "durable")]
     pub fn on_stored_event<E: StoredEvent, F>(
         self,
         handle: impl Fn(E, Delivery) -> F + Send + Sync + 'static,
@@ -184,7 +178,6 @@ impl AppBuilder {
     }
 
     /// Handles stored events with the attempts, pauses and concurrency of `options`.
-    #[cfg(feature = "durable")]
     pub fn on_stored_event_with<E: StoredEvent, F>(
         self,
         options: Options,
@@ -199,22 +192,22 @@ impl AppBuilder {
             })
         })
     }
+}
 
+#[cfg(feature = "ownership")]
+impl AppBuilder {
     /// Runs entities under a name. [`App::entities`](crate::App::entities) returns them.
-    #[cfg(feature = "ownership")]
     pub fn entities<E: AsyncEntity<Resources: Default>>(self, name: &str) -> Self {
         self.entities_with::<E>(name, EntityOptions::new())
     }
 
     /// Runs entities with options.
-    #[cfg(feature = "ownership")]
     pub fn entities_with<E: AsyncEntity>(self, name: &str, options: EntityOptions<E>) -> Self {
         let name = name.to_owned();
         self.with(options, move |module, options| module.entities_with(&name, options))
     }
 
     /// Runs an actor on one node of the cluster. A reload starts it anew. [`App::singleton`](crate::App::singleton) returns it.
-    #[cfg(feature = "ownership")]
     pub fn singleton<O: Ownable<Form>, Form>(
         self,
         name: &str,
@@ -223,7 +216,9 @@ impl AppBuilder {
         let name = name.to_owned();
         self.with(Arc::new(make), move |module, make| module.singleton(&name, move || make()))
     }
+}
 
+impl AppBuilder {
     /// Runs agents. `configure` sets their model, their policy and their kinds.
     #[cfg(feature = "agents")]
     pub fn agents(

@@ -1,18 +1,10 @@
 //! The settings of an application, and the deployment that follows from them.
 
 use std::env::{self, VarError};
-#[cfg(feature = "http")]
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-#[cfg(feature = "database")]
-use umbel_database::{DatabaseKind, DatabaseUrl};
 use umbel_modules::__private::{AppSection, ClusterSection, Mode};
-#[cfg(feature = "database")]
-use umbel_modules::DatabaseConfig;
-#[cfg(feature = "http")]
-use umbel_modules::HttpConfig;
 use umbel_modules::{ConfigFormat, ENVIRONMENT_PREFIX, RuntimeConfig};
 
 use crate::error::AppError;
@@ -82,7 +74,6 @@ impl Settings {
         };
         let app = config.app.clone().unwrap_or_default();
         let cluster = config.cluster.clone().unwrap_or_default();
-        check_times(&cluster)?;
         let deployment = match (app.mode, &place) {
             (_, Place::Simulated(_)) => Deployment::Cluster,
             (Some(Mode::Development), _) => Deployment::Development,
@@ -91,31 +82,15 @@ impl Settings {
             (None, Place::Process) if is_deployed(&config) => Deployment::Alone,
             (None, _) => Deployment::Development,
         };
-        let mut settings = Self { name, place, deployment, config, app, cluster };
-        if let Place::Simulated(_) = settings.place {
-            settings.simulate();
-        } else {
-            settings.check().map_err(AppError::start)?;
-        }
+        let settings = Self { name, place, deployment, config, app, cluster };
+        #[cfg(feature = "ownership")]
+        let settings = settings.for_node()?;
+        settings.check().map_err(AppError::start)?;
         Ok(settings)
-    }
-
-    /// Removes the settings that name real machines and files.
-    fn simulate(&mut self) {
-        let real = std::mem::take(&mut self.cluster);
-        self.cluster.roles = real.roles;
-        self.cluster.lease = real.lease;
-        self.cluster.freeze_max = real.freeze_max;
-        self.cluster.move_within = real.move_within;
-        self.app.folder = None;
-        self.app.probes = None;
-        #[cfg(feature = "database")]
-        self.config.database.take();
     }
 
     /// Refuses settings that contradict each other, or would have no effect.
     fn check(&self) -> Result<(), &'static str> {
-        let cluster = &self.cluster;
         if !cfg!(feature = "ownership")
             && (self.config.cluster.is_some()
                 || self.config.observe.is_some()
@@ -125,48 +100,9 @@ impl Settings {
                 "`[cluster]`, `[observe]` and `app.probes` need the feature `ownership` of umbel",
             );
         }
-        if self.app.probes.is_some() && self.place != Place::Process {
-            return Err("an isolated application has no probes: remove `app.probes`");
-        }
-        let has_voters = !cluster.voters.is_empty();
-        let has_seeds = !cluster.join.is_empty() || cluster.dns.is_some();
-        let has_address = cluster.listen.is_some() || cluster.advertise.is_some();
-        let has_shared_log = cfg!(feature = "durable") && self.has_postgres();
-        match self.deployment {
-            _ if cluster.non_voting && !has_voters => {
-                Err("`cluster.non_voting` needs `cluster.voters`")
-            }
-            _ if cluster.join_only && !has_voters => {
-                Err("`cluster.join_only` needs `cluster.voters`")
-            }
-            Deployment::Development if cluster.certificates.is_some() => Err(
-                "a development node makes its own certificate: remove `app.mode` or `cluster.certificates`",
-            ),
-            Deployment::Development if has_voters => {
-                Err("`cluster.voters` needs `cluster.certificates`")
-            }
-            Deployment::Alone if has_voters || has_seeds || has_address => Err(
-                "a production cluster needs `cluster.certificates`; for nodes on one machine, set `app.mode` to \"development\"",
-            ),
-            Deployment::Cluster if cluster.listen.is_none() => Err(
-                "set `cluster.listen` to a host:port of this machine that the other nodes can reach",
-            ),
-            Deployment::Cluster if !has_voters && !has_shared_log => Err(
-                "a production cluster needs PostgreSQL in DATABASE_URL and the feature `durable`, or else `cluster.voters`",
-            ),
-            Deployment::Cluster
-                if cluster.voters.len() > 1 && !has_seeds && !self.has_postgres() =>
-            {
-                Err(
-                    "the nodes cannot find each other: set `cluster.join`, `cluster.dns` or DATABASE_URL",
-                )
-            }
-            #[cfg(feature = "http")]
-            Deployment::Development if self.http().is_some_and(|it| !is_loopback(&it)) => Err(
-                "a development node listens on loopback only: change `http.listen` or `app.mode`",
-            ),
-            _ => Ok(()),
-        }
+        #[cfg(feature = "http")]
+        self.check_http()?;
+        Ok(())
     }
 
     pub(crate) fn start_within(&self) -> Duration {
@@ -177,10 +113,11 @@ impl Settings {
         self.app.shutdown_within.unwrap_or(SHUTDOWN_WITHIN)
     }
 
+    #[cfg(any(feature = "database", feature = "ownership"))]
     pub(crate) fn has_postgres(&self) -> bool {
         #[cfg(feature = "database")]
         if let Some(database) = &self.config.database {
-            return database.url.kind() == DatabaseKind::Postgres;
+            return database.url.kind() == umbel_database::DatabaseKind::Postgres;
         }
         false
     }
@@ -224,57 +161,6 @@ impl Settings {
         let numbered = || format!("{}-{number}", self.cluster_name());
         self.cluster.node.clone().unwrap_or_else(numbered)
     }
-
-    /// Returns the database. Voters on several machines cannot share the default file, so they may have none.
-    #[cfg(feature = "database")]
-    pub(crate) fn database(&self) -> Option<DatabaseConfig> {
-        let file =
-            || DatabaseConfig::new(DatabaseUrl::file(self.path(format!("{}.db", self.name))));
-        self.config.database.clone().or_else(|| self.cluster.voters.is_empty().then(file))
-    }
-
-    /// Returns the configured HTTP server. For a development node, all interfaces mean loopback.
-    #[cfg(feature = "http")]
-    pub(crate) fn http(&self) -> Option<HttpConfig> {
-        let mut http = self.config.http.clone()?;
-        if let Place::Simulated(_) = self.place {
-            http.listen = self.default_http().remove(0);
-        } else if self.deployment == Deployment::Development
-            && let Some(port) = http.listen.strip_prefix("0.0.0.0:")
-        {
-            http.listen = format!("127.0.0.1:{port}");
-        }
-        Some(http)
-    }
-
-    /// Returns the addresses to try for routes if none is configured.
-    #[cfg(feature = "http")]
-    pub(crate) fn default_http(&self) -> Vec<String> {
-        let loopback = |port: u16| format!("127.0.0.1:{port}");
-        match (&self.place, self.deployment) {
-            (Place::Simulated(_), _) => vec!["0.0.0.0:8080".to_owned()],
-            (Place::Isolated(_), _) => vec![loopback(0)],
-            (Place::Process, Deployment::Development) => {
-                (8080..8100).chain([0]).map(loopback).collect()
-            }
-            (Place::Process, _) => vec![loopback(8080)],
-        }
-    }
-}
-
-/// Refuses times that the ownership would change, or would refuse only after the database has been opened.
-fn check_times(cluster: &ClusterSection) -> Result<(), AppError> {
-    for (key, time, min, max) in
-        [("lease", cluster.lease, 1, 60), ("move_within", cluster.move_within, 2, 3600)]
-    {
-        let allowed = Duration::from_secs(min)..=Duration::from_secs(max);
-        if let Some(time) = time.filter(|it| !allowed.contains(it)) {
-            return Err(AppError::Start(format!(
-                "`cluster.{key}` is {time:?}: it must be from {min}s to {max}s"
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Reads the file and the environment. `DATABASE_URL` and `PORT` only complete a configuration that the program gives.
@@ -292,7 +178,7 @@ fn read(
         {
             let url = url.parse().map_err(|why| AppError::Start(format!("DATABASE_URL: {why}")))?;
             if let Some(config) = &mut config {
-                config.database.get_or_insert_with(|| DatabaseConfig::new(url));
+                config.database.get_or_insert_with(|| umbel_modules::DatabaseConfig::new(url));
             }
         }
         implied.push((format!("{ENVIRONMENT_PREFIX}DATABASE__URL"), url));
@@ -304,7 +190,7 @@ fn read(
         let listen = format!("0.0.0.0:{}", port.parse::<u16>().map_err(wrong)?);
         #[cfg(feature = "http")]
         if let Some(config) = &mut config {
-            config.http.get_or_insert_with(|| HttpConfig::new(&listen));
+            config.http.get_or_insert_with(|| umbel_modules::HttpConfig::new(&listen));
         }
         implied.push((format!("{ENVIRONMENT_PREFIX}HTTP__LISTEN"), listen));
     }
@@ -343,16 +229,7 @@ fn is_deployed(config: &RuntimeConfig) -> bool {
         #[cfg(feature = "database")]
         config.database.is_some(),
         #[cfg(feature = "http")]
-        config.http.as_ref().is_some_and(|it| !is_loopback(it)),
+        config.http.as_ref().is_some_and(|it| !crate::http::is_loopback(it)),
     ];
     signs.contains(&true)
-}
-
-#[cfg(feature = "http")]
-fn is_loopback(http: &HttpConfig) -> bool {
-    let mut addresses = http.admin.iter().map(|it| &it.listen).chain([&http.listen]);
-    addresses.all(|it| {
-        it.starts_with("localhost:")
-            || it.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
-    })
 }

@@ -18,10 +18,6 @@ use crate::process::{Process, Running};
 use crate::progress::Progress;
 use crate::settings::{Place, Settings};
 
-/// The default time for a load balancer to notice that a node of a cluster is unready, as for a pod.
-#[cfg(feature = "http")]
-const CLUSTER_SHUTDOWN_DELAY: std::time::Duration = std::time::Duration::from_secs(5);
-
 impl AppBuilder {
     /// Starts the application, and returns when it is ready. From now on, a signal ends it: see [`App::run`].
     ///
@@ -261,32 +257,8 @@ fn runtime_of(app: &App) -> RuntimeBuilder {
     if !app.is_alone() {
         runtime = umbel_cluster_modules::OnNode::node(runtime, app.node());
     }
-    #[cfg(all(feature = "http", feature = "ownership"))]
-    {
-        let node = app.node().clone();
-        runtime = runtime.ready_when("node", move || match node.owner() {
-            Some(owner) if owner.is_ready() => Ok(()),
-            _ => Err("no lease, or not able to vote yet; see `umbel status`".to_owned()),
-        });
-    }
     #[cfg(feature = "http")]
-    {
-        runtime = match settings.http() {
-            Some(config) => runtime.http(config),
-            None => runtime.http_if_routes(settings.default_http()),
-        };
-        if settings.place != Place::Process {
-            // The default depends on the environment.
-            runtime = runtime.http_shutdown_delay(std::time::Duration::ZERO);
-        } else if settings.deployment == crate::settings::Deployment::Cluster {
-            runtime = runtime.http_shutdown_delay(CLUSTER_SHUTDOWN_DELAY);
-        }
-        #[cfg(feature = "telemetry")]
-        if log::has_collector(settings) || matches!(settings.place, Place::Isolated(_)) {
-            runtime =
-                runtime.routes_through(|it| it.layer(umbel_telemetry::HttpTraces::unless_traced()));
-        }
-    }
+    let runtime = crate::http::with_server(runtime, app);
     runtime
 }
 

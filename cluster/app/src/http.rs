@@ -1,0 +1,103 @@
+//! The HTTP server of an application: its routes, its address and its readiness.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use umbel_modules::__private::SHUTDOWN_DELAY;
+use umbel_modules::{HttpConfig, RuntimeBuilder};
+
+use crate::app::App;
+use crate::builder::AppBuilder;
+use crate::settings::{Deployment, Place, Settings};
+
+impl App {
+    /// Returns the addresses of the HTTP server. Empty if there are no routes and no configured address.
+    #[must_use]
+    pub fn http_addresses(&self) -> Vec<SocketAddr> {
+        self.runtime().http_addresses()
+    }
+}
+
+impl AppBuilder {
+    /// Adds routes, whose handlers can take `State<App>`.
+    pub fn routes(self, routes: axum::Router<App>) -> Self {
+        self.register(move |module| {
+            let app = App::of(module.context())?;
+            module.routes(routes.clone().with_state(app));
+            Ok(())
+        })
+    }
+}
+
+/// Gives the runtime the server of the application.
+pub(crate) fn with_server(runtime: RuntimeBuilder, app: &App) -> RuntimeBuilder {
+    let settings = &app.0.settings;
+    let mut runtime = match settings.http() {
+        Some(config) => runtime.http(config),
+        None => runtime.http_if_routes(settings.default_http()),
+    };
+    if settings.place != Place::Process {
+        // The default depends on the environment.
+        runtime = runtime.http_shutdown_delay(Duration::ZERO);
+    } else if settings.deployment == Deployment::Cluster {
+        runtime = runtime.http_shutdown_delay(SHUTDOWN_DELAY);
+    }
+    #[cfg(feature = "ownership")]
+    {
+        let node = app.node().clone();
+        let check = move || umbel_hosting::__private::check_node(&node).map_err(str::to_owned);
+        runtime = runtime.ready_when("node", check);
+    }
+    #[cfg(feature = "telemetry")]
+    if crate::log::has_collector(settings) || matches!(settings.place, Place::Isolated(_)) {
+        runtime =
+            runtime.routes_through(|it| it.layer(umbel_telemetry::HttpTraces::unless_traced()));
+    }
+    runtime
+}
+
+impl Settings {
+    /// Refuses a development node that other machines could reach.
+    pub(crate) fn check_http(&self) -> Result<(), &'static str> {
+        match self.http() {
+            Some(http) if self.deployment == Deployment::Development && !is_loopback(&http) => Err(
+                "a development node listens on loopback only: change `http.listen` or `app.mode`",
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the configured HTTP server. For a development node, all interfaces mean loopback.
+    fn http(&self) -> Option<HttpConfig> {
+        let mut http = self.config.http.clone()?;
+        if let Place::Simulated(_) = self.place {
+            http.listen = self.default_http().remove(0);
+        } else if self.deployment == Deployment::Development
+            && let Some(port) = http.listen.strip_prefix("0.0.0.0:")
+        {
+            http.listen = format!("127.0.0.1:{port}");
+        }
+        Some(http)
+    }
+
+    /// Returns the addresses to try for routes if none is configured.
+    fn default_http(&self) -> Vec<String> {
+        let loopback = |port: u16| format!("127.0.0.1:{port}");
+        match (&self.place, self.deployment) {
+            (Place::Simulated(_), _) => vec!["0.0.0.0:8080".to_owned()],
+            (Place::Isolated(_), _) => vec![loopback(0)],
+            (Place::Process, Deployment::Development) => {
+                (8080..8100).chain([0]).map(loopback).collect()
+            }
+            (Place::Process, _) => vec![loopback(8080)],
+        }
+    }
+}
+
+pub(crate) fn is_loopback(http: &HttpConfig) -> bool {
+    let mut addresses = http.admin.iter().map(|it| &it.listen).chain([&http.listen]);
+    addresses.all(|it| {
+        it.starts_with("localhost:")
+            || it.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+    })
+}
