@@ -54,7 +54,6 @@ mod audit;
 mod avoidance;
 mod buggify;
 mod clock;
-pub mod codec;
 mod dead_letter;
 mod deadlock;
 mod error;
@@ -63,7 +62,6 @@ mod inspect;
 mod lifecycle;
 pub mod live;
 mod log_throttle;
-mod lossless;
 mod mailbox;
 mod managed;
 mod message;
@@ -75,13 +73,11 @@ mod owned;
 #[cfg(test)]
 mod races;
 mod rendezvous;
-mod sampler;
 mod signal;
 pub mod simple;
 mod simulation;
 mod slot;
 mod stages;
-pub mod storage;
 mod sync;
 mod system;
 mod task;
@@ -115,7 +111,11 @@ pub use topic::{
 };
 pub use trace::{TRACE_STATE_BYTES_MAX, TraceContext, TraceContextError, Traces};
 pub use tracing;
+#[doc(inline)]
+pub use umbel_codec as codec;
 pub use umbel_derive::Message;
+#[doc(inline)]
+pub use umbel_storage as storage;
 pub use umbel_supervision::{
     self as supervision, Backoff, ChildSpec, Probe, Restart, Shutdown, Strategy, Supervisor,
     SupervisorRef,
@@ -125,6 +125,8 @@ pub use watch::{Exit, Watch};
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use umbel_codec::__private::{lossless, sampler};
+
     pub use crate::clock::{FAR_OFF, after};
     pub use crate::hooks::own_all_timers;
     pub use crate::log_throttle::LogThrottle;
@@ -153,9 +155,6 @@ pub mod __private {
     pub mod inspect {
         pub use crate::inspect::*;
     }
-    pub mod lossless {
-        pub use crate::lossless::{Issue, Issues, Null, NullCounts};
-    }
     pub mod methods {
         pub use crate::message::name_of;
         pub use crate::methods::carrier::{Declared, HasNoCarrier, Portable, Survey};
@@ -174,9 +173,6 @@ pub mod __private {
     }
     pub mod rendezvous {
         pub use crate::rendezvous::*;
-    }
-    pub mod sampler {
-        pub use crate::sampler::Sampler;
     }
     pub mod simulation {
         pub use crate::simulation::*;

@@ -37,6 +37,8 @@ const INTERNAL_TYPES: &[&str] = &[
     "std::",
     "tokio::",
     "umbel_actors::",
+    "umbel_codec::",
+    "umbel_storage::",
     "umbel_agents::",
     "umbel_database::",
     "umbel_durable::",

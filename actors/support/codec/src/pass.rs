@@ -35,12 +35,12 @@ impl<T: Copy> Drop for Restore<T> {
 
 /// Returns whether the result of this pass is discarded. It must then have no effect on a link.
 #[inline]
-pub(crate) fn is_trial() -> bool {
+pub fn is_trial() -> bool {
     IS_TRIAL.get()
 }
 
 /// Runs a pass whose result is discarded. Returns `None` if it panics.
-pub(crate) fn trial<R>(work: impl FnOnce() -> R) -> Option<R> {
+pub fn trial<R>(work: impl FnOnce() -> R) -> Option<R> {
     let _restore = Restore(&IS_TRIAL, IS_TRIAL.replace(true));
     contained::run(work).ok()
 }
@@ -52,7 +52,7 @@ pub(super) fn end_trial() {
 
 /// Returns whether this pass writes or reads the named form.
 #[inline]
-pub(crate) fn has_names() -> bool {
+pub fn has_names() -> bool {
     HAS_NAMES.get()
 }
 
@@ -83,7 +83,7 @@ impl Drop for OneMessage {
 }
 
 /// Notes that the link has registered the reply at this address.
-pub(crate) fn register(reply: usize, correlation: u64) {
+pub fn register(reply: usize, correlation: u64) {
     let Some(count) = REPLY_COUNT.get() else { return };
     REPLY_COUNT.set(Some(count + 1));
     REPLIES.with_borrow_mut(|replies| {
@@ -93,7 +93,7 @@ pub(crate) fn register(reply: usize, correlation: u64) {
 }
 
 /// Returns the correlation id that a reply has got while this message was written by position.
-pub(crate) fn registered(reply: usize) -> Option<u64> {
+pub fn registered(reply: usize) -> Option<u64> {
     let count = REPLY_COUNT.get().filter(|_| has_names())?;
     REPLIES.with_borrow(|replies| replies[..count].iter().find(|it| it.0 == reply).map(|it| it.1))
 }

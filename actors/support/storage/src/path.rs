@@ -13,7 +13,7 @@ const NAME_BYTES_MAX: usize = 255;
 /// Maximum length of a path in bytes: a quarter of Linux's `PATH_MAX`, which includes the root.
 const PATH_BYTES_MAX: usize = 1024;
 
-/// The path of a file or directory below the root of a [`Storage`](crate::storage::Storage): names
+/// The path of a file or directory below the root of a [`Storage`](crate::Storage): names
 /// separated by `/`, such as `agents/7/memory`. It cannot refer to anything outside the root.
 ///
 /// A path means the same on every operating system:

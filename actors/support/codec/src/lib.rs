@@ -33,9 +33,12 @@ mod fault;
 mod form;
 mod input;
 mod level;
+mod lossless;
 mod output;
 mod parts;
-pub(crate) mod pass;
+#[doc(hidden)]
+pub mod pass;
+mod sampler;
 mod sites;
 mod token;
 
@@ -76,17 +79,27 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 #[doc(hidden)]
-pub use choice::{encode_for, encode_message, encode_with_names};
+pub use choice::{encode_answer, encode_for, encode_message, encode_with_names};
 pub use error::{DecodeError, EncodeError};
 #[doc(hidden)]
 pub use form::{Reader, decode_message, decode_named_state};
 
-pub(crate) use choice::encode_answer;
 use decoder::Decoder;
 use encoder::Encoder;
 use fault::Fault;
 use input::Input;
 use output::Output;
+
+/// Items for Umbel's own crates. They can change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub mod lossless {
+        pub use crate::lossless::{Issue, Issues, Null, NullCounts};
+    }
+    pub mod sampler {
+        pub use crate::sampler::Sampler;
+    }
+}
 
 /// The id of this format, on which two nodes agree in the handshake.
 ///
@@ -151,7 +164,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, De
 #[inline]
 pub fn encode_front(
     front: &impl Serialize,
-    message: crate::wire::Encode<'_>,
+    message: impl FnOnce(&mut Vec<u8>, usize) -> Result<(), EncodeError>,
     into: &mut Vec<u8>,
     bytes_max: usize,
 ) -> Result<(), EncodeError> {

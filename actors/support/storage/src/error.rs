@@ -4,7 +4,7 @@ use std::io;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-/// The reason why an operation on a [`Storage`](crate::storage::Storage) failed, and the state of
+/// The reason why an operation on a [`Storage`](crate::Storage) failed, and the state of
 /// the data.
 #[derive(DebugAsDisplay, Error)]
 #[non_exhaustive]
@@ -38,7 +38,7 @@ pub enum StorageError {
         /// The directory.
         path: String,
     },
-    /// The directory has more entries than [`Storage::list`](crate::storage::Storage::list)
+    /// The directory has more entries than [`Storage::list`](crate::Storage::list)
     /// returns.
     #[error("`{path}` has more than {max} entries")]
     TooManyEntries {

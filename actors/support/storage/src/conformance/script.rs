@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::path;
-use crate::storage::{OpenMode, Storage, StorageError, StoragePath};
+use crate::{OpenMode, Storage, StorageError, StoragePath};
 
 /// The names that scripts use. There are only a few, so that operations affect each other.
 const NAMES: [&str; 6] = ["a", "b", "c", "d/a", "d/b", "e/a"];
@@ -110,7 +110,7 @@ async fn open(
     storage: &dyn Storage,
     model: &mut Model,
     name: &str,
-) -> Result<Option<Arc<dyn crate::storage::StorageFile>>, StorageError> {
+) -> Result<Option<Arc<dyn crate::StorageFile>>, StorageError> {
     let opened = storage.open(&path(name), OpenMode::Create).await;
     if !model.has_parent(name) {
         agree(opened.map(drop), false)?;

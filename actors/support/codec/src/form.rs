@@ -62,7 +62,9 @@ impl Reader {
         })
     }
 
-    pub(crate) fn of_answer<T: DeserializeOwned + 'static>() -> Self {
+    /// Returns a reader for [`encode_answer`](super::encode_answer).
+    #[must_use]
+    pub fn of_answer<T: DeserializeOwned + 'static>() -> Self {
         Self(|decoder, inspect| {
             let copy = T::deserialize(decoder)?;
             inspect(Decoded::Answer(&copy));

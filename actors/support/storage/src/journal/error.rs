@@ -1,9 +1,9 @@
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-use crate::storage::{StorageError, StoragePath};
+use crate::{StorageError, StoragePath};
 
-/// The reason why a [`Journal`](crate::storage::Journal) could not be opened, or did not accept a
+/// The reason why a [`Journal`](crate::Journal) could not be opened, or did not accept a
 /// record.
 #[derive(DebugAsDisplay, Error)]
 #[non_exhaustive]

@@ -52,7 +52,7 @@ pub fn encode_for<T: Serialize>(
 }
 
 /// Does the same as [`encode_for`] with [`Reader::of_answer`].
-pub(crate) fn encode_answer<T: Serialize + 'static>(
+pub fn encode_answer<T: Serialize + 'static>(
     reader: Option<Reader>,
     value: &T,
     into: &mut Vec<u8>,
