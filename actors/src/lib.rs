@@ -125,7 +125,7 @@ pub use watch::{Exit, Watch};
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use umbel_codec::__private::{lossless, sampler};
+    pub use umbel_codec::__private::{comparison, lossless, sampler};
 
     pub use crate::clock::{FAR_OFF, after};
     pub use crate::hooks::own_all_timers;

@@ -65,6 +65,13 @@ pub trait Durable: Default + Serialize + DeserializeOwned + Send + 'static {
     /// The actors also [fail over](crate::Options::failover) without a wait for a lease.
     const PURE: bool = false;
 
+    /// True if turns that [only read](Self::only_reads) may share one decoded state for up to a second. That
+    /// makes reads of a large state much faster. Otherwise each turn decodes the state.
+    ///
+    /// Set it only if no read changes the state, for example through a `Mutex` or a skipped `Cell`. Later
+    /// reads would see such a change. A write never sees it, so it is never stored.
+    const SHARES_STATE: bool = false;
+
     /// The check that an event has the type of the option `event`.
     #[doc(hidden)]
     const __CHECK_EVENT: fn(&str) -> Result<(), String> = |_| Ok(());

@@ -1,4 +1,5 @@
-//! The decoded states of the actors that had the latest turns.
+//! The decoded states of the actors that had the latest turns. A kind that does not
+//! [share its state](crate::Durable::SHARES_STATE) has entries without a value.
 //!
 //! A value is kept with the text from which it was decoded, and only a turn that begins with that text gets it.
 //! So a turn that is undone, a deletion and the loss of a shard need not notify this table.
@@ -52,8 +53,6 @@ struct Table {
     /// The entries, from the oldest.
     entries: BTreeMap<u64, Entry>,
     bytes: usize,
-    /// The number of the reads of each method that have left a value.
-    reads: BTreeMap<usize, u64>,
 }
 
 struct Entry {
@@ -132,11 +131,6 @@ impl HotStates {
         }
         drop(table);
         result
-    }
-
-    /// Counts a read by the method at this position, and returns its number, from 1.
-    pub(crate) fn count_read(&self, method: usize) -> u64 {
-        *self.table.lock().reads.entry(method).and_modify(|it| *it += 1).or_insert(1)
     }
 }
 

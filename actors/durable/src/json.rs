@@ -2,13 +2,9 @@
 
 mod aliases;
 mod buffering;
-mod declared;
-mod difference;
 mod ignored;
-mod layout;
 mod merge;
-mod tree;
-mod unread;
+mod notes;
 mod wide;
 
 use std::borrow::Cow;
@@ -19,6 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use umbel_actors::__private::comparison::Comparison;
 use umbel_actors::__private::lossless::{Issue, Issues, Null};
 use umbel_actors::__private::rendezvous::{mixed, place};
 use umbel_actors::supervision::__private::contained::{self, Contained};
@@ -26,8 +23,7 @@ use umbel_actors::supervision::__private::contained::{self, Contained};
 pub(crate) use self::buffering::unmarked;
 use self::buffering::{Watched, is_marked, marked_if};
 use self::ignored::Ignored;
-use self::layout::{Fields, Layout};
-use self::unread::{Comparison, Copier};
+use self::notes::Notes;
 pub(crate) use self::wide::edit_as_value;
 use crate::hot::Hot;
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
@@ -36,16 +32,15 @@ use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
 #[derive(Default)]
 pub(crate) struct Unknown(BTreeMap<String, Box<RawValue>>);
 
+/// A function that decodes a text as some type, and encodes the value again. It marks a buffered one.
+type Copier = fn(&str) -> Result<String, String>;
+
 /// A decoded state.
 pub(crate) struct Decoded<T> {
     pub(crate) value: T,
     pub(crate) unknown: Unknown,
     /// An estimate of its memory.
     bytes: usize,
-    /// True if the value seems to depend only on its text.
-    is_plain: bool,
-    /// True if it also seems to do so after a method with `&self`.
-    pub(crate) is_shareable: bool,
 }
 
 /// Encodes a state, a message, an answer or an event, without reading it back.
@@ -143,9 +138,9 @@ pub fn encode_message<T: Serialize + DeserializeOwned>(message: &T) -> Result<Ar
 pub(crate) fn check_answer<T: Serialize + DeserializeOwned>(json: &str) -> Result<(), String> {
     read_back("answer", json, |json| {
         // A caller ignores the fields that are only written.
-        let layout = Layout::default();
-        let value: T = decode(json, &layout)?;
-        Ok(if layout.skipped.take().is_empty() { copy(&value, json) } else { json.to_owned() })
+        let notes = Notes::default();
+        let value: T = decode(json, &notes)?;
+        Ok(if notes.skipped.take().is_empty() { copy(&value, json) } else { json.to_owned() })
     })
     .map(drop)
 }
@@ -153,7 +148,7 @@ pub(crate) fn check_answer<T: Serialize + DeserializeOwned>(json: &str) -> Resul
 /// Checks that a value can be read back, and returns whether serde buffers a part of it.
 fn read_back(what: &str, json: &str, copier: Copier) -> Result<bool, String> {
     let copy = readable(what, || copier(json))?;
-    undamaged(what, Comparison::new(json, &copy, copier))?;
+    undamaged(what, Comparison::new(json, &copy, &copier))?;
     Ok(is_marked(&copy))
 }
 
@@ -163,10 +158,7 @@ fn readable<T>(what: &str, read: impl FnOnce() -> Result<T, String>) -> Result<T
 
 fn undamaged(what: &str, comparison: Option<Comparison<'_>>) -> Result<(), String> {
     match comparison.and_then(|it| it.damage()) {
-        Some(damage) => Err(format!(
-            "the {what} would be read as another value: {damage}; give an `untagged` enum a tag, and let \
-             `skip_serializing_if` skip only the default of a field that is read"
-        )),
+        Some(damage) => Err(format!("the {what} {damage}")),
         None => Ok(()),
     }
 }
@@ -177,10 +169,10 @@ fn copy(value: &impl Serialize, json: &str) -> String {
 }
 
 fn copy_message<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, String> {
-    let layout = Layout::default();
-    let value: T = decode(json, &layout)?;
-    Ignored::find(json, &layout).deny()?;
-    Ok(marked_if(copy(&value, json), layout.is_buffered.get()))
+    let notes = Notes::default();
+    let value: T = decode(json, &notes)?;
+    Ignored::find(json, &notes).deny()?;
+    Ok(marked_if(copy(&value, json), notes.is_buffered.get()))
 }
 
 fn copy_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, String> {
@@ -189,13 +181,13 @@ fn copy_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, Str
 
 /// Decodes a state, and returns it with its copy.
 fn read_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<(Decoded<T>, String), String> {
-    let layout = Layout::of_state();
-    let state = decode_keeping::<T>(json, &layout)?;
+    let notes = Notes::default();
+    let state = decode_keeping::<T>(json, &notes)?;
     let mut copy = copy(&state.value, json);
     if !state.unknown.0.is_empty() {
         copy = state.unknown.added_to(&copy).unwrap_or(copy);
     }
-    Ok((state, marked_if(copy, layout.is_buffered.get())))
+    Ok((state, marked_if(copy, notes.is_buffered.get())))
 }
 
 /// The checks of the states of one type.
@@ -225,7 +217,7 @@ impl StateType {
         new: Arc<str>,
     ) -> Result<(Arc<str>, Hot), String> {
         let (mut hot, copy) = readable("new state", || (self.reader)(&new))?;
-        let comparison = Comparison::new(&new, &copy, self.copier);
+        let comparison = Comparison::new(&new, &copy, &self.copier);
         hot.is_complete = comparison.is_none();
         undamaged("new state", comparison)?;
         let had_mark = stored.is_some_and(is_marked);
@@ -243,7 +235,7 @@ impl StateType {
     fn merge(self, stored: &str, new: Arc<str>) -> Result<Arc<str>, String> {
         let is_strict = is_marked(stored);
         let (stored, copy) = self.with_copy(stored)?;
-        let Some(stored) = Comparison::new(&stored, &copy, self.copier) else { return Ok(new) };
+        let Some(stored) = Comparison::new(&stored, &copy, &self.copier) else { return Ok(new) };
         let merged = merge::merged(&stored, &new, is_strict).map_err(|path| {
             format!(
                 "the turn changes the value around `{path}`, which only another version of this program \
@@ -261,7 +253,7 @@ impl StateType {
     /// Returns whether [`merge`](Self::merge) can fail for a stored state, or drop a part of it.
     pub(crate) fn is_partly_known(self, stored: &str) -> bool {
         let Ok((stored, copy)) = self.with_copy(stored) else { return false };
-        let Some(stored) = Comparison::new(&stored, &copy, self.copier) else { return false };
+        let Some(stored) = Comparison::new(&stored, &copy, &self.copier) else { return false };
         stored.unread().iter().any(|it| it.copy.at != stored.copy.at && it.subject().text != "null")
     }
 
@@ -275,14 +267,14 @@ impl StateType {
 
 /// Decodes a message. A field that this program does not know is an error.
 pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(json: &str) -> Result<T, String> {
-    let layout = Layout::default();
-    let value = decode(json, &layout)?;
-    Ignored::find(json, &layout).deny()?;
+    let notes = Notes::default();
+    let value = decode(json, &notes)?;
+    Ignored::find(json, &notes).deny()?;
     if !is_marked(json) {
         return Ok(value);
     }
     let copy = copy(&value, json);
-    match Comparison::new(json, &copy, copy_message::<T>).and_then(|it| it.unknown_field()) {
+    match Comparison::new(json, &copy, &copy_message::<T>).and_then(|it| it.unknown_field()) {
         Some(path) => Err(format!("unknown field `{path}`")),
         None => Ok(value),
     }
@@ -292,25 +284,21 @@ pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(json: &str) -> Res
 pub(crate) fn decode_fields<T: Serialize + DeserializeOwned>(
     json: &str,
 ) -> Result<Decoded<T>, String> {
-    let decode = |json: &str| decode_keeping(json, &Layout::of_state());
+    let decode = |json: &str| decode_keeping(json, &Notes::default());
     decode(json).or_else(|why| decode(&aliases::repaired(json, why, copy_state::<T>)?))
 }
 
-fn decode_keeping<T: DeserializeOwned>(json: &str, layout: &Layout) -> Result<Decoded<T>, String> {
-    let value = decode(json, layout)?;
-    let unknown = Unknown(Ignored::find(json, layout).keep(json)?);
-    layout.add::<T>(Fields::default());
-    layout.end_part::<T>();
+fn decode_keeping<T: DeserializeOwned>(json: &str, notes: &Notes) -> Result<Decoded<T>, String> {
+    let value = decode(json, notes)?;
+    let unknown = Unknown(Ignored::find(json, notes).keep(json)?);
     // The text stands for the contents of the strings.
-    let bytes = json.len() + layout.bytes.get();
-    let is_plain = layout.is_plain();
-    let is_shareable = is_plain && !layout.is_opaque.get();
-    Ok(Decoded { value, unknown, bytes, is_plain, is_shareable })
+    let bytes = json.len() + size_of::<T>() + notes.bytes.get();
+    Ok(Decoded { value, unknown, bytes })
 }
 
-fn decode<T: DeserializeOwned>(json: &str, layout: &Layout) -> Result<T, String> {
+fn decode<T: DeserializeOwned>(json: &str, notes: &Notes) -> Result<T, String> {
     let mut reader = serde_json::Deserializer::from_str(json);
-    let value = T::deserialize(Watched(&mut reader, layout));
+    let value = T::deserialize(Watched(&mut reader, notes));
     match (value, reader.end()) {
         (Ok(value), Ok(())) => Ok(value),
         (Err(why), _) | (_, Err(why)) => Err(why.to_string()),
@@ -320,14 +308,11 @@ fn decode<T: DeserializeOwned>(json: &str, layout: &Layout) -> Result<T, String>
 impl<T: Send + 'static> Decoded<T> {
     /// Wraps a state that has no text.
     pub(crate) fn unstored(value: T) -> Self {
-        Self { value, unknown: Unknown::default(), bytes: 0, is_plain: false, is_shareable: false }
+        Self { value, unknown: Unknown::default(), bytes: 0 }
     }
 
-    /// Prepares the state for a later turn, or drops it if it is not plain.
+    /// Prepares the state for a later turn.
     pub(crate) fn into_hot(self) -> Hot {
-        if !self.is_plain {
-            return Hot::default();
-        }
         Hot {
             value_bytes: self.bytes,
             value: Some(Contained::new(Box::new(self))),

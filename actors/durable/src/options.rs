@@ -112,7 +112,7 @@ impl Options {
     }
 
     /// Sets the memory for the states of idle actors on each node. Any other state is read when it is
-    /// needed. The decoded states of the latest turns get from an eighth to a half of it. Default: 64 MiB.
+    /// needed. [Shared states](crate::Durable::SHARES_STATE) get from an eighth to a half of it. Default: 64 MiB.
     pub fn cache_bytes_max(self, cache_bytes_max: usize) -> Self {
         Self { cache_bytes_max, ..self }
     }

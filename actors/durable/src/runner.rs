@@ -26,16 +26,6 @@ use crate::store::State;
 use crate::trace::{self, untraced};
 use crate::variants;
 
-/// The share of the reading turns whose state is compared, which takes two encodings. Not every type shows that
-/// a shared reference can change it.
-const WATCH_ONE_IN: u64 = if cfg!(debug_assertions) { 1 } else { 256 };
-
-/// The number of the first reads of each method that are compared, too, if they leave their value to the next read.
-const WATCH_FIRST: u64 = 16;
-
-/// The length from which a state outlasts a read. A shorter one is decoded in a small part of a call's time.
-const SHARED_BYTES_MIN: usize = 1024;
-
 /// A function that creates a turn.
 pub(crate) type Runner = fn(Arc<Setting>, Start) -> Attempt;
 
@@ -56,7 +46,7 @@ pub(crate) fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Attemp
         let label = setting.label.get_or_init(label);
         let method = variants::position(label.methods(), &start.message);
         let span = span(&setting, &start, label.methods().get(method).copied());
-        label.run(method, pin!(run::<A>(setting.clone(), start, method))).instrument(span).await
+        label.run(method, pin!(run::<A>(setting.clone(), start))).instrument(span).await
     }))
 }
 
@@ -88,7 +78,7 @@ impl Drop for Timer<'_> {
     }
 }
 
-async fn run<A: Durable>(setting: Arc<Setting>, start: Start, method: usize) -> Ending {
+async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
     let message = match json::decode_message(untraced(&start.message)) {
         Ok(message) => message,
         Err(why) => return Ending::Failed(Undecodable(reason(&why))),
@@ -102,11 +92,9 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start, method: usize) -> 
         Some(Err(why)) => return Ending::Failed(Unreadable(reason(&why))),
         None => Decoded::unstored(A::default()),
     };
-    let is_shared = only_reads && state.is_shareable && outlasts_read(&setting, &start);
-    let is_watched = only_reads && start.turn.is_multiple_of(WATCH_ONE_IN)
-        || is_shared && start.hot.count_read(method) <= WATCH_FIRST;
+    // The comparison takes two encodings.
+    let is_watched = only_reads && cfg!(debug_assertions);
     let seen = if is_watched { state.value.encode(&state.unknown).ok() } else { None };
-    let is_shared = is_shared && is_watched == seen.is_some();
     let mut turn = Turn::new(setting, start);
     let answer = umbel_actors::__simulated!(
         About {
@@ -136,7 +124,7 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start, method: usize) -> 
     if let Some(backdating) = turn.record.backdating() {
         backdating.await;
     }
-    if is_shared && answer.is_ok() {
+    if A::SHARES_STATE && only_reads && answer.is_ok() {
         share(&turn.record, state.into_hot(), &hot);
         return conclude(turn.record, answer, None, &Unknown::default(), &hot);
     }
@@ -156,23 +144,15 @@ fn take_hot(setting: &Setting, start: &Start, only_reads: bool) -> Hot {
         return Hot::default();
     }
     // A read may have changed its value without notice, and that must never be stored.
-    if hot.was_read && !(only_reads && outlasts_read(setting, start)) {
+    if hot.was_read && !only_reads {
         hot.value = None;
     }
     hot
 }
 
-/// Returns whether a plain state may pass from one read to the next.
-fn outlasts_read(setting: &Setting, start: &Start) -> bool {
-    start.state.as_ref().is_some_and(|it| it.json.len() >= SHARED_BYTES_MIN)
-        && !setting.has_warned.load(Ordering::Relaxed)
-}
-
-/// Leaves the value of a read to the next read, if a method has succeeded with it.
+/// Leaves the value of a read to the next read, if its turn has succeeded with it.
 fn share(record: &Record, hot: Hot, earlier: &Hot) {
-    let Record { start, is_method: true, is_deleted: false, refusal: None, mistake: None, .. } =
-        record
-    else {
+    let Record { start, is_deleted: false, refusal: None, mistake: None, .. } = record else {
         return;
     };
     if let Some(state) = &start.state {

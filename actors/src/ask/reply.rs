@@ -5,8 +5,8 @@ mod cell;
 mod encoding;
 pub(crate) mod field;
 mod repeatable;
+mod scope;
 
-use std::cell::Cell;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,9 +17,9 @@ use tokio::time::Instant;
 
 pub(crate) use self::answer::Answer;
 pub(crate) use self::cell::ReplyCell;
-use self::encoding::AnswerReader;
-pub(crate) use self::encoding::{DecodedAsks, find_readers};
 pub(crate) use self::repeatable::Repeatable;
+use self::scope::AnswerReader;
+pub(crate) use self::scope::{DecodedAsks, drop_with_reason, find_readers};
 use crate::codec::{self, Limits, Reader};
 use crate::error::AskError;
 use crate::hooks;
@@ -80,24 +80,6 @@ impl<T> RemoteAsk for RemoteRight<T> {
     fn take(&self, taker: Taker) -> bool {
         self.claim.take(taker) && !self.is_abandoned()
     }
-}
-
-thread_local! {
-    /// The reason that callers get for replies that this thread drops now. `None` stands for
-    /// [`Unanswered::Dropped`].
-    static DROP_REASON: Cell<Option<&'static Unanswered>> = const { Cell::new(None) };
-}
-
-/// Drops a value that contains replies. Their callers get `why` as the reason.
-pub(crate) fn drop_with_reason<T>(why: &'static Unanswered, holding: T) {
-    struct Until(Option<&'static Unanswered>);
-    impl Drop for Until {
-        fn drop(&mut self) {
-            DROP_REASON.set(self.0);
-        }
-    }
-    let _until = Until(DROP_REASON.replace(Some(why)));
-    drop(holding);
 }
 
 impl<T> Reply<T> {
@@ -238,7 +220,7 @@ impl<T> Right<T> {
     /// Notifies the caller that there will be no answer.
     #[cold]
     fn fail(&self) {
-        let why = DROP_REASON.get().unwrap_or(&Unanswered::Dropped).clone();
+        let why = scope::drop_reason();
         let taker = match self {
             Self::Local(cell) => cell.claim.taker(),
             Self::Remote(right) => right.claim.taker(),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 use umbel::methods::Error;
 use umbel::ownership::{EntityContext, EntityOptions, Kind, Placed};
-use umbel::{ActorResult, Address, Context, Message, Reply};
+use umbel::{ActorResult, Address, AskError, Context, Message, Reply};
 
 use crate::nodes::{SECOND, nodes, owners};
 
@@ -216,5 +216,75 @@ async fn the_state_the_queue_and_the_timers_of_an_entity_move_with_names() {
     for diary in [idle, busy] {
         let events = diary.note(event("last")).await.unwrap();
         assert_eq!(events, ["first", "second", "once", "tick", "last"].map(event));
+    }
+}
+
+/// The first variant fits both.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Seat {
+    Any { row: u8 },
+    Fixed { row: u8, number: u8 },
+}
+
+/// By position, `Small` is read as `Large`.
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+enum Size {
+    Tiny,
+    #[serde(skip)]
+    _Planned,
+    Small,
+    Large,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Hall(u8);
+
+#[umbel::actor(entity(key = Size))]
+impl Hall {
+    pub fn book(&mut self, _seat: Seat) -> u8 {
+        self.0 += 1;
+        self.0
+    }
+
+    pub fn best(&self) -> Seat {
+        Seat::Fixed { row: 1, number: 2 }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_argument_an_answer_or_a_key_that_would_change_on_its_way_fails_the_call() {
+    let [a, b] = owners(&nodes().await).await;
+    let near = a.entities_with("halls", EntityOptions::<Hall>::new().shards(1)).await.unwrap();
+    let far = b.entities_with("halls", EntityOptions::<Hall>::new().shards(1)).await.unwrap();
+    let by_name = b.find_any_entities::<_, Size>("halls").await.unwrap().unwrap();
+    let fixed = || Seat::Fixed { row: 1, number: 2 };
+    assert_eq!(HallRef::entity(&near, Size::Small).book(fixed()).await, Ok(1));
+    let tiny = HallRef::entity(&far, Size::Tiny);
+    for refused in [
+        tiny.book(fixed()).await,
+        HallRef::entity(&far, Size::Small).book(Seat::Any { row: 1 }).await,
+        HallRef::entity(&by_name, Size::Small).book(Seat::Any { row: 1 }).await,
+    ] {
+        assert!(matches!(refused, Err(Error::Ask(AskError::Unencodable(_)))), "{refused:?}");
+    }
+    let why = tiny.best().await.unwrap_err();
+    assert!(why.to_string().contains("lose its field") && !why.was_not_handled(), "{why}");
+    assert_eq!(tiny.book(Seat::Any { row: 1 }).await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moving_state_never_reaches_the_entity_of_another_key() {
+    let nodes = nodes().await;
+    let [stays, leaves] = owners(&nodes).await;
+    let options = || EntityOptions::<Hall>::new().shards(1).move_states();
+    let before = leaves.entities_with("halls", options()).await.unwrap();
+    let after = stays.entities_with("halls", options()).await.unwrap();
+    for size in [Size::Tiny, Size::Small] {
+        HallRef::entity(&before, size).book(Seat::Any { row: 1 }).await.unwrap();
+    }
+    assert!(!nodes[1].leave(30 * SECOND).await.is_clean());
+    for (size, count) in [(Size::Tiny, 2), (Size::Large, 1)] {
+        assert_eq!(HallRef::entity(&after, size).book(Seat::Any { row: 1 }).await, Ok(count));
     }
 }

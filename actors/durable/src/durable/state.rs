@@ -20,6 +20,9 @@ pub(crate) trait AnyState {
 
     /// Returns the checks for states of the same type.
     fn state_type(&self) -> StateType;
+
+    /// Returns [`Durable::SHARES_STATE`].
+    fn is_shared(&self) -> bool;
 }
 
 impl<A: Durable> AnyState for A {
@@ -33,6 +36,10 @@ impl<A: Durable> AnyState for A {
 
     fn state_type(&self) -> StateType {
         StateType::of::<A>()
+    }
+
+    fn is_shared(&self) -> bool {
+        A::SHARES_STATE
     }
 }
 
@@ -60,7 +67,7 @@ fn upgraded(
     json::edit_as_value(&state.json, edit).map(Cow::Owned)
 }
 
-/// Returns the change from the state of `start` to `actor`, and keeps the new state decoded. Fails if that
+/// Returns the change from the state of `start` to `actor`, and keeps a shared state decoded. Fails if the state
 /// cannot be read back, or would damage the data of another version.
 pub(crate) fn change(
     actor: &dyn AnyState,
@@ -81,9 +88,12 @@ pub(crate) fn change(
     }
     // A lower format is that of an earlier version, so this program has removed the parts that it does not read.
     let stored = before.filter(|it| it.format == state.format).map(|it| it.json);
-    let (json, hot) =
+    let (json, mut hot) =
         actor.state_type().text(stored.as_deref(), earlier.is_complete, state.json)?;
     state.json = json;
+    if !actor.is_shared() {
+        hot = Hot { is_complete: hot.is_complete, ..Hot::default() };
+    }
     start.hot.put(start.key, state.clone(), hot);
     Ok(if stored.as_ref() == Some(&state.json) { Change::None } else { Change::Set(state) })
 }

@@ -59,7 +59,7 @@ pub(crate) struct Setting {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) options: Arc<Options>,
     pub(crate) turn_seconds: metrics::Histogram,
-    /// True once the change of a reading turn was logged. No value then outlasts a read.
+    /// True once the change of a reading turn was logged.
     pub(crate) has_warned: AtomicBool,
     /// Set by the first turn, which knows the type of the messages.
     pub(crate) label: OnceLock<Label>,

@@ -4,9 +4,9 @@
 //! the old name, with its default. The new version's decoder refuses such a state.
 
 use serde_json::value::RawValue;
+use umbel_actors::__private::comparison::Node;
 
-use super::tree::Node;
-use super::unread::Copier;
+use super::Copier;
 
 /// Returns the state with one name for each field. `why` is the decoder's error, and is returned if it has
 /// another cause. Fails if two names have different values, of which neither is the default.

@@ -3,16 +3,13 @@
 //! Commit 0ac809c drops an unknown field of such a value, so its programs could remove one without a higher
 //! `FORMAT`. Their rows still have that field, and must not fail a turn. Only later rows have the mark.
 
-use std::any::type_name;
 use std::fmt;
-use std::marker::PhantomData;
 
 use serde::de::{DeserializeSeed, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::layout::{Fields, Layout};
+use super::notes::Notes;
 
 /// The end of a marked text. Every reader of JSON skips it.
 const MARK: char = ' ';
@@ -37,7 +34,7 @@ pub(super) fn marked_if<T: AsRef<str> + From<String>>(json: T, condition: bool) 
 
 /// A part of serde_json's decoder. It notes each part, and whether a type asks for a value of any type, as serde's
 /// buffer does.
-pub(super) struct Watched<'a, T>(pub(super) T, pub(super) &'a Layout);
+pub(super) struct Watched<'a, T>(pub(super) T, pub(super) &'a Notes);
 
 macro_rules! scalars {
     ($($method:ident)*) => {$(
@@ -55,16 +52,6 @@ macro_rules! containers {
     )*};
 }
 
-macro_rules! structs {
-    ($($method:ident($($name:ident: $type:ty),*))*) => {$(
-        fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Self::Error> {
-            let value = self.0.$method($($name,)* Watched(visitor, self.1));
-            self.1.end_struct::<V>();
-            value
-        }
-    )*};
-}
-
 macro_rules! values {
     ($($method:ident($type:ty))*) => {$(
         fn $method<E: Error>(self, value: $type) -> Result<Self::Value, E> {
@@ -77,7 +64,7 @@ macro_rules! contents {
     ($($method:ident($access:ident) $(is_object: $is_object:literal)?;)*) => {$(
         fn $method<A: $access<'de>>(self, content: A) -> Result<Self::Value, A::Error> {
             $(self.1.is_object.get_or_init(|| $is_object);)?
-            self.1.fields.set(Fields::default());
+            self.1.item_bytes.set(0);
             self.0.$method(Watched(content, self.1))
         }
     )*};
@@ -88,9 +75,6 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         self.1.is_buffered.set(true);
-        if type_name::<V::Value>() != type_name::<Value>() {
-            self.1.is_opaque.set(true);
-        }
         self.0.deserialize_any(Watched(visitor, self.1))
     }
 
@@ -104,7 +88,6 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         if std::mem::needs_drop::<V::Value>() {
             self.1.is_buffered.set(true);
-            self.1.hides_fields.set(true);
         }
         self.0.deserialize_identifier(visitor)
     }
@@ -120,9 +103,6 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watched<'_, D> {
         deserialize_option() deserialize_seq() deserialize_map() deserialize_tuple(len: usize)
         deserialize_unit_struct(name: &'static str) deserialize_newtype_struct(name: &'static str)
         deserialize_enum(name: &'static str, variants: &'static [&'static str])
-    }
-
-    structs! {
         deserialize_tuple_struct(name: &'static str, len: usize)
         deserialize_struct(name: &'static str, fields: &'static [&'static str])
     }
@@ -162,9 +142,9 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Watched<'_, S> {
     type Value = S::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<S::Value, D::Error> {
-        let before = self.1.fields.get();
+        let before = self.1.item_bytes.get();
         let value = self.0.deserialize(Watched(from, self.1));
-        self.1.add::<S::Value>(before);
+        self.1.add(size_of::<S::Value>(), before);
         value
     }
 }
@@ -182,12 +162,6 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Watched<'_, A> {
         }
         item
     }
-
-    fn next_element<T: Deserialize<'de>>(&mut self) -> Result<Option<T>, A::Error> {
-        let item = self.next_element_seed(PhantomData);
-        self.1.end_part::<T>();
-        item
-    }
 }
 
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
@@ -197,21 +171,15 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Watched<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        let before = self.1.fields.get();
+        let before = self.1.item_bytes.get();
         let key = self.0.next_key_seed(Watched(seed, self.1));
-        // The name of a field is no part of its struct.
-        self.1.fields.set(before);
+        // Only the values of a map count as its items.
+        self.1.item_bytes.set(before);
         key
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
         self.0.next_value_seed(Watched(seed, self.1))
-    }
-
-    fn next_value<T: Deserialize<'de>>(&mut self) -> Result<T, A::Error> {
-        let value = self.next_value_seed(PhantomData);
-        self.1.end_part::<T>();
-        value
     }
 
     fn next_entry<K: Deserialize<'de>, T: Deserialize<'de>>(
@@ -249,14 +217,7 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Watched<'_, A> {
         self.0.newtype_variant_seed(Watched(seed, self.1))
     }
 
-    fn newtype_variant<T: Deserialize<'de>>(self) -> Result<T, A::Error> {
-        let value = self.0.newtype_variant_seed(Watched(PhantomData, self.1));
-        self.1.end_part::<T>();
-        value
-    }
-
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, A::Error> {
-        self.1.is_opaque.set(true);
         self.0.tuple_variant(len, Watched(visitor, self.1))
     }
 
@@ -265,7 +226,6 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Watched<'_, A> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, A::Error> {
-        self.1.is_opaque.set(true);
         self.0.struct_variant(fields, Watched(visitor, self.1))
     }
 }

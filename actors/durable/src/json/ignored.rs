@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
+use umbel_actors::__private::comparison::{Node, tokens};
 
-use super::layout::Layout;
-use super::tree::{Node, tokens};
+use super::notes::Notes;
 
 /// The decoder cannot distinguish a field that is only written from one of another version.
 const ADVICE: &str = "if it has serde's `skip_deserializing`, use `skip` instead";
@@ -20,14 +20,14 @@ pub(super) struct Ignored {
 }
 
 impl Ignored {
-    /// Finds the names in the text from which `layout` has come.
-    pub(super) fn find(json: &str, layout: &Layout) -> Self {
+    /// Finds the names in the text from which `notes` have come.
+    pub(super) fn find(json: &str, notes: &Notes) -> Self {
         let mut found = Self::default();
         let mut tokens = tokens(json);
         let (mut level, mut previous, mut deep) = (0, "", None);
-        'skipped: for address in layout.skipped.take() {
+        'skipped: for address in notes.skipped.take() {
             for (at, token) in tokens.by_ref() {
-                let is_top = level == 1 && layout.is_object.get() == Some(&true);
+                let is_top = level == 1 && notes.is_object.get() == Some(&true);
                 let name = std::mem::replace(&mut previous, token);
                 level += i32::from(matches!(token, "{" | "["));
                 level -= i32::from(matches!(token, "}" | "]"));

@@ -5,9 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::difference::Difference;
-use super::tree::{Edit, Edits, Node, grouped};
-use super::unread::Comparison;
+use umbel_actors::__private::comparison::{Comparison, Difference, Edit, Edits, Node, grouped};
 
 /// Returns `after` with the unread parts of the stored state, or the path of one that has no certain place.
 /// Without `is_strict`, it drops such a part.

@@ -90,34 +90,6 @@ fn a_conversion_that_rounds_a_state_is_refused() {
 }
 
 #[test]
-fn a_state_whose_text_leaves_out_only_optional_fields_is_shareable() {
-    #[derive(Default, Serialize, Deserialize)]
-    #[serde(default)]
-    struct Item<T: Default, S: Default = ()> {
-        #[serde(skip)]
-        _skipped: S,
-        #[serde(alias = "remark")]
-        note: Option<String>,
-        part: T,
-    }
-    fn is_shareable<T: Serialize + DeserializeOwned>(json: &str) -> bool {
-        decode_fields::<T>(json).unwrap().is_shareable
-    }
-    type Plain = Item<bool>;
-    assert!(is_shareable::<Item<Vec<Plain>>>(r#"{"part":[{},{"note":"a"},{"part":true}]}"#));
-    assert!(is_shareable::<Item<BTreeMap<u8, Plain>>>(r#"{"part":{"1":{}}}"#));
-    assert!(is_shareable::<Item<Option<Box<Plain>>>>(r#"{"part":{}}"#));
-    assert!(is_shareable::<Result<Plain, ()>>(r#"{"Ok":{}}"#));
-    assert!(is_shareable::<Item<Value>>(r#"{"part":{"a":[1]}}"#));
-    for json in ["{}", r#"{"note":"a"}"#] {
-        assert!(is_shareable::<Item<String>>(json));
-        assert!(!is_shareable::<Item<String, u64>>(json));
-        assert!(!is_shareable::<Item<String, Option<u64>>>(json));
-        assert!(!is_shareable::<Item<Holder<std::cell::Cell<u64>>>>(json));
-    }
-}
-
-#[test]
 fn the_memory_of_a_state_includes_the_spare_room_of_small_collections() {
     let bytes = |json| decode_fields::<Vec<BTreeMap<String, Value>>>(json).unwrap().bytes;
     let node_bytes = 11 * size_of::<(String, Value)>();

@@ -6,8 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Number, Value};
-
-use super::tree::tokens;
+use umbel_actors::__private::comparison::tokens;
 
 /// Maximum length of the text of such a float, as in `1.8446744073709552e+19`.
 const FLOAT_BYTES_MAX: usize = 22;

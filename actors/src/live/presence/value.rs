@@ -20,9 +20,10 @@ pub(super) fn encode<V: Serialize + DeserializeOwned>(value: &V) -> Result<Value
     let mut bytes = Vec::new();
     codec::encode_with_names(value, &mut bytes, ESCAPES.len() + VALUE_BYTES_MAX)
         .map_err(unencodable)?;
-    let value = bytes.strip_prefix(ESCAPES).expect("the named form begins with the escapes");
-    decode::<V>(value).map_err(undecodable)?;
-    Ok(value.into())
+    codec::__private::check_names(value, &bytes).map_err(unencodable)?;
+    let named = bytes.strip_prefix(ESCAPES).expect("the named form begins with the escapes");
+    decode::<V>(named).map_err(undecodable)?;
+    Ok(named.into())
 }
 
 /// Decodes a value, and skips the fields that `V` lacks.

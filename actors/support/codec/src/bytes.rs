@@ -11,7 +11,10 @@ use serde::ser::{Impossible, Serialize, Serializer};
 use super::DecodeError;
 use super::fault::Fault;
 
-/// The elements for a visitor for which [`is_visitor`] holds.
+/// The length from which a comparison takes a sequence of bytes as one token.
+pub(super) const PACKED_MIN: usize = 1024;
+
+/// The elements of a sequence of bytes.
 pub(super) struct Bytes<'a>(pub(super) &'a [u8]);
 
 /// Returns whether `T` is the item of an iterator over a collection of bytes.

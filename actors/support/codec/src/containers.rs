@@ -113,14 +113,16 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
 /// A variant of an enum: its index or name and then its content, one level below the enum.
 pub(super) struct Variant<'a, 'de> {
     decoder: Decoder<'a, 'de>,
+    /// The names of all variants of the enum.
+    names: &'static [&'static str],
     /// True if the input has a name without content.
     is_bare: bool,
 }
 
 impl<'a, 'de> Variant<'a, 'de> {
     #[inline]
-    pub(super) fn new(decoder: Decoder<'a, 'de>) -> Self {
-        Self { decoder, is_bare: false }
+    pub(super) fn new(decoder: Decoder<'a, 'de>, names: &'static [&'static str]) -> Self {
+        Self { decoder, names, is_bare: false }
     }
 
     #[inline]
@@ -173,7 +175,12 @@ impl<'de> EnumAccess<'de> for Variant<'_, 'de> {
         mut self,
         seed: V,
     ) -> Result<(V::Value, Self), Fault<DecodeError>> {
-        Ok((seed.deserialize(self.identifier()?)?, self))
+        let identifier = self.identifier()?;
+        let variant = seed.deserialize(identifier)?;
+        if let Some(variants) = self.decoder.input.variants {
+            variants.note(self.names, identifier, &variant);
+        }
+        Ok((variant, self))
     }
 }
 

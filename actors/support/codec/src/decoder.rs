@@ -5,7 +5,7 @@ use super::fault::Fault;
 use super::input::Input;
 use super::level::Level;
 use super::token::{Token, tag};
-use super::{DecodeError, bytes};
+use super::{DecodeError, bytes, pass};
 
 /// The serde deserializer at one level of nesting.
 ///
@@ -259,6 +259,13 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
             input.reserve(bytes.len());
             return visitor.visit_seq(bytes::Bytes(bytes));
         }
+        if self.level.has_names()
+            && self.input.rest().starts_with(&[tag::BYTES])
+            && pass::is_trial()
+        {
+            // A comparison has packed the sequence.
+            return visitor.visit_seq(bytes::Bytes(self.bytes()?));
+        }
         visitor.visit_seq(self.elements()?)
     }
 
@@ -303,10 +310,10 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _name: &'static str,
-        _variants: &'static [&'static str],
+        variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        visitor.visit_enum(Variant::new(self.descend()?))
+        visitor.visit_enum(Variant::new(self.descend()?, variants))
     }
 
     fn deserialize_any<V: Visitor<'de>>(

@@ -1,5 +1,3 @@
-use std::any::type_name;
-
 use serde::Serialize;
 use serde::ser::{Error as _, SerializeSeq, Serializer};
 
@@ -82,6 +80,7 @@ impl<'a, 'o> Encoder<'a, 'o> {
     #[inline]
     fn variant(self, of: &'static str, index: u32, name: &str) -> Result<Self, Fault<EncodeError>> {
         let inside = self.descend()?;
+        inside.output.has_variant = true;
         inside.output.sites.enter(of, index);
         if inside.level.has_names() {
             inside.output.token(tag::MAP, 1_u8)?;
@@ -108,7 +107,7 @@ impl<'a, 'o> Encoder<'a, 'o> {
     /// Writes the only content of a struct or variant.
     #[inline]
     fn newtype<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Fault<EncodeError>> {
-        self.output.sites.reach(self.output.sites.current.then_name(type_name::<T>()));
+        self.output.sites.reach(self.output.sites.current.then_type(typeid::of::<T>()));
         value.serialize(self)
     }
 }
@@ -179,6 +178,7 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
         variant: &'static str,
     ) -> Result<(), Fault<EncodeError>> {
         let Self { output, level } = self.descend()?;
+        output.has_variant = true;
         // Behind a variant with serde's `skip`, the index is read as another variant.
         output.sites.enter(name, index);
         output.sites.reach(output.sites.current);
@@ -218,6 +218,10 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
     {
         let mut items = items.into_iter();
         let (len, len_max) = items.size_hint();
+        if bytes::is_byte::<I::Item>() && len >= bytes::PACKED_MIN && self.output.style.packs_bytes
+        {
+            return self.serialize_bytes(&items.map(bytes::value).collect::<Vec<_>>());
+        }
         let are_bytes = bytes::is_byte::<I::Item>() && !self.level.has_names();
         let mut parts = self.serialize_seq(len_max.filter(|max| *max == len))?;
         if are_bytes {

@@ -9,6 +9,7 @@ use super::decoder::Decoder;
 use super::encoder::Encoder;
 use super::fault::Fault;
 use super::input::Input;
+use super::variants::Variants;
 use super::{DecodeError, EncodeError, Limits, pass};
 
 /// The byte with which the named form begins. It starts no valid number, length, option or variant.
@@ -76,19 +77,30 @@ impl Reader {
     /// Returns whether the type needs the second of these two forms of one value.
     #[must_use]
     pub fn needs_names(self, plain: &[u8], named: &[u8]) -> bool {
-        match self.try_positions(plain) {
+        let by_position = Variants::default();
+        let mut input = Input::new(plain, Limits::default());
+        input.variants = Some(&by_position);
+        let trial = self.inspect_positions(input, &mut |_| ());
+        let by_name = Variants::default();
+        let has_tag = after_mark(named, Limits::default()).and_then(|mut input| {
+            input.variants = Some(&by_name);
+            self.inspect_names(input, &mut |_| ())
+        });
+        match trial {
             Trial::NeedsNames => true,
-            Trial::Passed => self.try_names(named) == Some(true),
-            Trial::Truncated | Trial::Failed => self.try_names(named).is_some(),
+            // The bytes of a tag can pass for the fields behind it.
+            Trial::Passed => has_tag.is_some_and(|it| it || !by_name.are_among(&by_position)),
+            // Names help if the type reads other fields than it writes. If it rejects the value itself,
+            // the receiver decides: its version of the type may differ.
+            Trial::Truncated | Trial::Failed => has_tag.is_some(),
         }
     }
 
     fn try_positions(self, bytes: &[u8]) -> Trial {
-        self.inspect_positions(bytes, &mut |_| ())
+        self.inspect_positions(Input::new(bytes, Limits::default()), &mut |_| ())
     }
 
-    pub(super) fn inspect_positions(self, bytes: &[u8], inspect: Inspect<'_>) -> Trial {
-        let mut input = Input::new(bytes, Limits::default());
+    pub(super) fn inspect_positions(self, mut input: Input<'_>, inspect: Inspect<'_>) -> Trial {
         match pass::trial(|| self.0(Decoder::new(&mut input), inspect).map_err(Fault::into_error)) {
             // The type may have wrapped or ignored the error.
             _ if input.lacks_names => Trial::NeedsNames,
@@ -99,12 +111,7 @@ impl Reader {
     }
 
     /// Tries the named form. If the type takes it, returns whether a struct in it has a tag.
-    pub(super) fn try_names(self, bytes: &[u8]) -> Option<bool> {
-        self.inspect_names(bytes, &mut |_| ())
-    }
-
-    pub(super) fn inspect_names(self, bytes: &[u8], inspect: Inspect<'_>) -> Option<bool> {
-        let mut input = after_mark(bytes, Limits::default())?;
+    pub(super) fn inspect_names(self, mut input: Input<'_>, inspect: Inspect<'_>) -> Option<bool> {
         let read: Read<'_> = &mut |decoder| self.0(decoder, inspect);
         pass::trial(|| read_names(&mut input, read))?.ok().map(|()| input.has_tag)
     }
@@ -112,7 +119,7 @@ impl Reader {
     /// Returns the input if it is in the named form. That form fails by position within its escapes.
     #[cold]
     #[inline(never)]
-    fn named(self, bytes: &[u8], limits: Limits) -> Option<Input<'_>> {
+    pub(super) fn named(self, bytes: &[u8], limits: Limits) -> Option<Input<'_>> {
         after_mark(bytes, limits).filter(|_| self.try_positions(bytes) != Trial::Passed)
     }
 
@@ -164,7 +171,7 @@ fn decode_names<T: DeserializeOwned>(mut input: Input<'_>) -> Result<T, DecodeEr
     decoded
 }
 
-fn after_mark(bytes: &[u8], limits: Limits) -> Option<Input<'_>> {
+pub(super) fn after_mark(bytes: &[u8], limits: Limits) -> Option<Input<'_>> {
     let escapes = bytes.iter().position(|byte| *byte != ESCAPE).filter(|it| *it > 0)?;
     let mut input = Input::new(bytes[escapes..].strip_prefix(MARK)?, limits);
     input.has_names = true;

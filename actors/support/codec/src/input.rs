@@ -4,6 +4,7 @@ use bincode::de::{Decode, Decoder as _, DecoderImpl};
 use bincode::error::DecodeError as BincodeError;
 
 use super::fault::Fault;
+use super::variants::Variants;
 use super::{DecodeError, Limits};
 
 /// The rest of the input, and the remaining budgets of the message.
@@ -22,6 +23,8 @@ pub(super) struct Input<'de> {
     pub(super) skips_unknown: bool,
     /// The name of the latest field, for errors.
     pub(super) field: &'de str,
+    /// The list of the decoded variants, if a trial needs it.
+    pub(super) variants: Option<&'de Variants>,
 }
 
 impl<'de> Input<'de> {
@@ -37,6 +40,7 @@ impl<'de> Input<'de> {
             has_tag: false,
             skips_unknown: false,
             field: "",
+            variants: None,
         }
     }
 

@@ -6,7 +6,8 @@
 //! Some values cannot be read by position: a `serde_json::Value`, and those with serde's `tag`,
 //! `untagged`, `flatten` or `skip_serializing_if`. A node sends a message that contains one in a
 //! second form, which has names and describes itself, as JSON does. To find that out, the sender
-//! decodes and drops a copy of the first messages of each type.
+//! decodes and drops a copy of the first messages of each type. It also reads each message with
+//! names back, and refuses one that would arrive as another value.
 //!
 //! bincode reads and writes the integers and floats. Containers are encoded here, with the same
 //! bytes as bincode would write, which a test checks. Untrusted input needs limits that bincode
@@ -25,12 +26,14 @@
 
 mod bytes;
 mod choice;
+mod comparison;
 mod containers;
 mod decoder;
 mod encoder;
 mod error;
 mod fault;
 mod form;
+mod hash;
 mod input;
 mod level;
 mod lossless;
@@ -38,9 +41,11 @@ mod output;
 mod parts;
 #[doc(hidden)]
 pub mod pass;
+mod read_back;
 mod sampler;
 mod sites;
 mod token;
+mod variants;
 
 /// Limits on the structure of a decoded message, which protect against untrusted input.
 ///
@@ -93,6 +98,14 @@ use output::Output;
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::read_back::{check_names, keeps_more};
+
+    pub mod comparison {
+        pub use crate::comparison::{Comparison, Difference, Edit, Edits, Node, grouped, tokens};
+    }
+    pub mod hash {
+        pub use crate::hash::{mixed, place};
+    }
     pub mod lossless {
         pub use crate::lossless::{Issue, Issues, Null, NullCounts};
     }
@@ -159,18 +172,22 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, De
     }
 }
 
-/// Appends a value by position, and then a message in its own form. Both together have at most `bytes_max`.
+/// Appends a head and a key by position, and then a message in its own form. Together they have at most `bytes_max`.
 #[doc(hidden)]
 #[inline]
 pub fn encode_front(
-    front: &impl Serialize,
+    head: &impl Serialize,
+    key: &(impl Serialize + DeserializeOwned),
     message: impl FnOnce(&mut Vec<u8>, usize) -> Result<(), EncodeError>,
     into: &mut Vec<u8>,
     bytes_max: usize,
 ) -> Result<(), EncodeError> {
     let limits = Limits::default();
     let mut output = Output::new(into, bytes_max, &limits);
-    front.serialize(Encoder::new(&mut output)).map_err(Fault::into_error)?;
+    (head, key).serialize(Encoder::new(&mut output)).map_err(Fault::into_error)?;
+    if output.has_variant {
+        read_back::check_key(key, output.into)?;
+    }
     let room = bytes_max - output.bytes().len();
     message(output.into, room).map_err(|why| match why {
         EncodeError::TooLarge { .. } => EncodeError::TooLarge { bytes_max },

@@ -26,12 +26,24 @@ pub(super) struct Output<'o> {
     pub(super) lacks_names: bool,
     /// True if a struct begins with a bare `str`, as one with serde's `tag` does.
     pub(super) may_have_tag: bool,
+    /// True if the value contains an enum.
+    pub(super) has_variant: bool,
     /// The number of `Some` around the next token.
     pub(super) somes: usize,
-    /// True if `Some` is left out before a null, too.
-    pub(super) omits_some: bool,
+    pub(super) style: Style,
     /// The number of `Some` that were not left out.
     pub(super) somes_written: usize,
+}
+
+/// The variations of the named form. Only the first leaves the process, and the others serve comparisons.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Style {
+    /// True if `Some` is left out before a null, too.
+    pub(super) omits_some: bool,
+    /// True if a long sequence of bytes is one token.
+    pub(super) packs_bytes: bool,
+    /// True if a field that `skip_serializing_if` leaves out is a null.
+    pub(super) shows_skipped: bool,
 }
 
 impl<'o> Output<'o> {
@@ -49,8 +61,9 @@ impl<'o> Output<'o> {
             has_names: false,
             lacks_names: false,
             may_have_tag: false,
+            has_variant: false,
             somes: 0,
-            omits_some: false,
+            style: Style::default(),
             somes_written: 0,
         }
     }
@@ -93,7 +106,7 @@ impl<'o> Output<'o> {
     #[inline(never)]
     pub(super) fn token<T: Encode>(&mut self, tag: u8, value: T) -> Result<(), Fault<EncodeError>> {
         let somes = std::mem::take(&mut self.somes);
-        if tag == tag::NULL && !self.omits_some {
+        if tag == tag::NULL && !self.style.omits_some {
             self.somes_written += somes;
             (0..somes).try_for_each(|_| self.write(&tag::SOME))?;
         }

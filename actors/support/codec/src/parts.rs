@@ -1,4 +1,4 @@
-use std::any::type_name;
+use std::any::TypeId;
 
 use serde::Serialize;
 use serde::ser::{
@@ -42,22 +42,25 @@ impl<'a, 'o> Parts<'a, 'o> {
         Ok(Self { start: encoder.output.written(), ..Self::new(encoder, 0) })
     }
 
-    /// Returns the encoder for the next part, whose type has this name.
+    /// Returns the encoder for the next element or key.
     #[inline]
-    fn part(&mut self, of: &'static str) -> Encoder<'_, 'o> {
+    fn part(&mut self) -> Encoder<'_, 'o> {
         self.len += 1;
-        if !is_primitive(of) {
-            self.encoder.output.sites.current = self.site;
-        }
+        self.encoder.output.sites.current = self.site;
         self.encoder.again()
     }
 
-    /// Returns the encoder for the next field of a tuple or struct, whose type has this name.
-    #[inline]
-    fn field(&mut self, of: &'static str) -> Encoder<'_, 'o> {
-        self.site = if is_primitive(of) { self.site.skip(1) } else { self.site.then_name(of) };
-        self.is_site |= !is_primitive(of);
-        self.part(of)
+    /// Returns the encoder for the next field of a tuple or struct.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn field(&mut self, of: TypeId) -> Encoder<'_, 'o> {
+        if is_primitive(of) {
+            self.len += 1;
+            self.site = self.site.skip(1);
+            return self.encoder.again();
+        }
+        self.site = self.site.then_type(of);
+        self.is_site = true;
+        self.part()
     }
 
     #[inline]
@@ -71,7 +74,7 @@ impl<'a, 'o> Parts<'a, 'o> {
     #[inline]
     fn announced<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault<EncodeError>> {
         let before = self.encoder.output.written();
-        value.serialize(self.part(type_name::<T>()))?;
+        value.serialize(self.part())?;
         if self.encoder.output.written() == before {
             self.encoder.output.pay_for_empty()?;
         }
@@ -114,10 +117,13 @@ impl<'a, 'o> Parts<'a, 'o> {
     }
 }
 
-/// Returns whether a type is a number, `bool` or `char`, which have no sites. Other names have a path.
-#[inline]
-fn is_primitive(name: &str) -> bool {
-    name.len() <= 4
+/// Returns whether a type has no sites. The compiler decides that, once it is inlined.
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn is_primitive(of: TypeId) -> bool {
+    macro_rules! is_among {
+        ($($type:ty),*) => { $(of == const { TypeId::of::<$type>() })||* };
+    }
+    is_among!(u8, u16, u32, u64, u128, i8, i16, i32, i64, i128, f32, f64, bool, char, str, ())
 }
 
 impl SerializeSeq for Parts<'_, '_> {
@@ -153,7 +159,7 @@ impl SerializeMap for Parts<'_, '_> {
         &mut self,
         value: &T,
     ) -> Result<(), Fault<EncodeError>> {
-        self.encoder.output.sites.reach(self.site.then(self.key_size).then_name(type_name::<T>()));
+        self.encoder.output.sites.reach(self.site.then(self.key_size).then_type(typeid::of::<T>()));
         value.serialize(self.encoder.again())
     }
 
@@ -174,7 +180,7 @@ macro_rules! unnamed_fields {
                 &mut self,
                 value: &T,
             ) -> Result<(), Fault<EncodeError>> {
-                value.serialize(self.field(type_name::<T>()))
+                value.serialize(self.field(typeid::of::<T>()))
             }
 
             #[inline]
@@ -201,12 +207,15 @@ macro_rules! named_fields {
                     self.encoder.output.may_have_tag = true;
                 }
                 self.name(name)?;
-                value.serialize(self.field(type_name::<T>()))
+                value.serialize(self.field(typeid::of::<T>()))
             }
 
             /// Called for `skip_serializing_if`. By position, the receiver would read the next field
             /// in place of this one.
             fn skip_field(&mut self, name: &'static str) -> Result<(), Fault<EncodeError>> {
+                if self.encoder.output.style.shows_skipped {
+                    return $serialize::serialize_field(self, name, &());
+                }
                 if self.encoder.level.has_names() {
                     return Ok(());
                 }

@@ -3,90 +3,111 @@
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::thread::LocalKey;
 
 use umbel_supervision::__private::contained;
+
+use super::sites::Known;
 
 /// Maximum use of the stack by attempts at untagged variants: half of that of a tokio thread.
 const STACK_BYTES_MAX: usize = 1 << 20;
 
 thread_local! {
-    static IS_TRIAL: Cell<bool> = const { Cell::new(false) };
-    static HAS_NAMES: Cell<bool> = const { Cell::new(false) };
+    static PASS: Pass = const { Pass::new() };
+    static TABLES: Tables = Tables { known: Known::new(), replies: RefCell::default() };
+}
+
+/// The state of the running pass. It has no destructor, which would make each access slower.
+struct Pass {
+    is_trial: Cell<bool>,
+    has_names: Cell<bool>,
     /// The number of errors that the decoder may still make, and the address of its stack.
-    static MISMATCHES_LEFT: Cell<Option<(usize, usize)>> = const { Cell::new(None) };
+    mismatches_left: Cell<Option<(usize, usize)>>,
     /// The number of replies in the message that is being encoded, if there is one.
-    static REPLY_COUNT: Cell<Option<usize>> = const { Cell::new(None) };
-    /// The address and the correlation id of each. Further entries are left from earlier messages.
-    static REPLIES: RefCell<Vec<(usize, u64)>> = const { RefCell::new(Vec::new()) };
+    reply_count: Cell<Option<usize>>,
+}
+
+impl Pass {
+    const fn new() -> Self {
+        Self {
+            is_trial: Cell::new(false),
+            has_names: Cell::new(false),
+            mismatches_left: Cell::new(None),
+            reply_count: Cell::new(None),
+        }
+    }
+}
+
+/// The results that one pass of the encoder leaves to later ones.
+struct Tables {
+    known: Known,
+    /// The address and the correlation id of each reply. Entries beyond the count are from earlier messages.
+    replies: RefCell<Vec<(usize, u64)>>,
 }
 
 /// The payload by which [`count_mismatch`] unwinds.
 struct TooManyMismatches;
 
-/// A guard that gives a thread-local its previous value.
-struct Restore<T: Copy + 'static>(&'static LocalKey<Cell<T>>, T);
+/// A guard that gives a cell its previous value.
+struct Restore<'a, T: Copy>(&'a Cell<T>, T);
 
-impl<T: Copy> Drop for Restore<T> {
+impl<T: Copy> Drop for Restore<'_, T> {
+    #[inline]
     fn drop(&mut self) {
         self.0.set(self.1);
     }
 }
 
+/// Runs `work` while a cell has this value.
+fn while_set<T: Copy, R>(cell: &Cell<T>, value: T, work: impl FnOnce() -> R) -> R {
+    let _restore = Restore(cell, cell.replace(value));
+    work()
+}
+
 /// Returns whether the result of this pass is discarded. It must then have no effect on a link.
 #[inline]
 pub fn is_trial() -> bool {
-    IS_TRIAL.get()
+    PASS.with(|pass| pass.is_trial.get())
 }
 
 /// Runs a pass whose result is discarded. Returns `None` if it panics.
 pub fn trial<R>(work: impl FnOnce() -> R) -> Option<R> {
-    let _restore = Restore(&IS_TRIAL, IS_TRIAL.replace(true));
-    contained::run(work).ok()
+    PASS.with(|pass| while_set(&pass.is_trial, true, || contained::run(work).ok()))
 }
 
 /// Ends the running trial early, so that a message which the `Drop` of its copy sends is a real one.
 pub(super) fn end_trial() {
-    IS_TRIAL.set(false);
+    PASS.with(|pass| pass.is_trial.set(false));
 }
 
 /// Returns whether this pass writes or reads the named form.
 #[inline]
 pub fn has_names() -> bool {
-    HAS_NAMES.get()
+    PASS.with(|pass| pass.has_names.get())
 }
 
 pub(super) fn with_names<R>(work: impl FnOnce() -> R) -> R {
-    let _restore = Restore(&HAS_NAMES, HAS_NAMES.replace(true));
-    work()
+    PASS.with(|pass| while_set(&pass.has_names, true, work))
 }
 
-/// A guard around all passes that encode one message, including the messages that are nested in it.
-pub(super) struct OneMessage;
-
-impl OneMessage {
-    /// Returns `None` within another message.
-    #[inline]
-    pub(super) fn begin() -> Option<Self> {
-        REPLY_COUNT.get().is_none().then(|| {
-            REPLY_COUNT.set(Some(0));
-            Self
-        })
-    }
-}
-
-impl Drop for OneMessage {
-    #[inline]
-    fn drop(&mut self) {
-        REPLY_COUNT.set(None);
-    }
+/// Runs all passes that encode one message. A message that is nested in another shares its replies.
+#[inline]
+pub(super) fn one_message<R>(mut encode: impl FnMut(&Known) -> R) -> R {
+    PASS.with(|Pass { reply_count, .. }| {
+        let is_outermost = reply_count.get().is_none();
+        let _restore = is_outermost.then(|| Restore(reply_count, reply_count.replace(Some(0))));
+        // A thread that is ending has no tables.
+        TABLES.try_with(|tables| encode(&tables.known)).unwrap_or_else(|_| encode(&Known::new()))
+    })
 }
 
 /// Notes that the link has registered the reply at this address.
+#[inline]
 pub fn register(reply: usize, correlation: u64) {
-    let Some(count) = REPLY_COUNT.get() else { return };
-    REPLY_COUNT.set(Some(count + 1));
-    REPLIES.with_borrow_mut(|replies| {
+    let Some(count) = PASS.with(|pass| pass.reply_count.get()) else { return };
+    PASS.with(|pass| pass.reply_count.set(Some(count + 1)));
+    // Without the tables, only a second pass fails.
+    let _ = TABLES.try_with(|tables| {
+        let mut replies = tables.replies.borrow_mut();
         replies.truncate(count);
         replies.push((reply, correlation));
     });
@@ -94,8 +115,11 @@ pub fn register(reply: usize, correlation: u64) {
 
 /// Returns the correlation id that a reply has got while this message was written by position.
 pub fn registered(reply: usize) -> Option<u64> {
-    let count = REPLY_COUNT.get().filter(|_| has_names())?;
-    REPLIES.with_borrow(|replies| replies[..count].iter().find(|it| it.0 == reply).map(|it| it.1))
+    let count = PASS.with(|pass| pass.reply_count.get()).filter(|_| has_names())?;
+    let find = |tables: &Tables| {
+        tables.replies.borrow()[..count].iter().find(|it| it.0 == reply).map(|it| it.1)
+    };
+    TABLES.try_with(find).ok()?
 }
 
 /// Runs a decoder, and returns `None` as soon as it has made more than `max` errors.
@@ -104,9 +128,9 @@ pub fn registered(reply: usize) -> Option<u64> {
 /// input can take exponential time, or recurse without end. The codec sees only the errors of those
 /// attempts, and cannot return from there, so it unwinds.
 pub(super) fn within_mismatches<R>(max: usize, decode: impl FnOnce() -> R) -> Option<R> {
-    let _restore =
-        Restore(&MISMATCHES_LEFT, MISMATCHES_LEFT.replace(Some((max, (&raw const max).addr()))));
-    match catch_unwind(AssertUnwindSafe(decode)) {
+    let left = Some((max, (&raw const max).addr()));
+    let decode = || catch_unwind(AssertUnwindSafe(decode));
+    match PASS.with(|pass| while_set(&pass.mismatches_left, left, decode)) {
         Ok(decoded) => Some(decoded),
         Err(payload) if payload.is::<TooManyMismatches>() => None,
         Err(panic) => resume_unwind(panic),
@@ -114,9 +138,9 @@ pub(super) fn within_mismatches<R>(max: usize, decode: impl FnOnce() -> R) -> Op
 }
 
 pub(super) fn count_mismatch() {
-    let Some((left, stack)) = MISMATCHES_LEFT.get() else { return };
+    let Some((left, stack)) = PASS.with(|pass| pass.mismatches_left.get()) else { return };
     let is_over = left == 0 || stack.abs_diff((&raw const left).addr()) > STACK_BYTES_MAX;
-    MISMATCHES_LEFT.set((!is_over).then(|| (left - 1, stack)));
+    PASS.with(|pass| pass.mismatches_left.set((!is_over).then(|| (left - 1, stack))));
     if is_over && cfg!(panic = "unwind") {
         resume_unwind(Box::new(TooManyMismatches));
     }

@@ -1,7 +1,7 @@
 //! A deserializer that makes up small values. A type shows its parts by the calls that its `Deserialize`
 //! makes, and a tuple shows an element only after it has got all before it.
 
-use std::any::type_name;
+use std::any::TypeId;
 
 use serde::de::value::{Error, U32Deserializer};
 use serde::de::{
@@ -41,7 +41,7 @@ pub struct Sampler {
     choices: Vec<(usize, usize)>,
     made: usize,
     /// The visitors of the values that are being made.
-    open: Vec<&'static str>,
+    open: Vec<TypeId>,
     outline: Option<Outline>,
 }
 
@@ -118,7 +118,7 @@ impl Sampler {
     }
 
     /// Begins a value with parts. The smallest value of a type never contains that type again.
-    fn begin(&mut self, bracket: Option<&'static str>, visitor: &'static str) -> Result<(), Error> {
+    fn begin(&mut self, bracket: Option<&'static str>, visitor: TypeId) -> Result<(), Error> {
         if let Some(bracket) = bracket {
             self.note(bracket)?;
         }
@@ -137,7 +137,7 @@ impl Sampler {
         visitor: V,
         visit: impl FnOnce(V, &mut Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.begin(bracket, type_name::<V>())?;
+        self.begin(bracket, typeid::of::<V>())?;
         let value = visit(visitor, self);
         self.open.pop();
         if bracket.is_some() && value.is_ok() {

@@ -4,9 +4,11 @@
 //! or a collection. The encoder identifies it by a hash of the way from the nearest struct or enum, so a
 //! recursive type has few sites, too. A value whose sites have all passed a trial needs no trial itself.
 //!
-//! The hashes are made of addresses. They never leave the thread, and cost no more than a multiplication.
+//! The hashes are made of addresses and type ids. They never leave the thread, and cost no more than a multiplication.
 
+use std::any::TypeId;
 use std::cell::Cell;
+use std::hash::{Hash, Hasher};
 
 /// Maximum number of sites that a thread remembers. Beyond it, the thread begins anew.
 pub(super) const SITES_MAX: usize = 4096;
@@ -48,10 +50,32 @@ impl Site {
         Self(self.0.wrapping_add(u64::from(parts).wrapping_mul(0xd6e8_feb8_6659_fd93)))
     }
 
-    /// Returns the place of a part whose type has this name. serde allows no `TypeId`.
+    /// Returns the place of a part of this type.
     #[inline]
-    pub(super) fn then_name(self, name: &'static str) -> Self {
+    pub(super) fn then_type(mut self, of: TypeId) -> Self {
+        of.hash(&mut self);
+        self
+    }
+
+    /// Returns the place of a struct or enum, of which serde passes only the name.
+    #[inline]
+    fn then_name(self, name: &'static str) -> Self {
         self.then(name.as_ptr().addr() ^ name.len().rotate_right(16))
+    }
+}
+
+impl Hasher for Site {
+    fn write(&mut self, bytes: &[u8]) {
+        self.write_u64(crate::hash::place(bytes));
+    }
+
+    #[inline]
+    fn write_u64(&mut self, step: u64) {
+        *self = self.then(step as usize);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
     }
 }
 

@@ -1,5 +1,6 @@
 mod asymmetric;
 mod byte_vectors;
+mod damage;
 mod golden;
 mod hostile;
 mod names;

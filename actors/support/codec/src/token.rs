@@ -38,6 +38,7 @@ pub(super) enum Token<'de> {
 }
 
 /// The variant of an enum, in either form.
+#[derive(Clone, Copy)]
 pub(super) enum Identifier<'de> {
     Index(u32),
     Name(&'de str),

@@ -64,7 +64,7 @@ impl<M: RemoteMessage, K: Serialize + DeserializeOwned> Keyed<M> for AnyEntities
 
     fn route(&self, key: K) -> Arc<dyn Route<M>> {
         let Self { shared, name, .. } = self.clone();
-        Arc::new(ByName { shared, name, key: encoding::encode(&key) })
+        Arc::new(ByName { shared, name, key: encoding::encode_key(&key) })
     }
 }
 

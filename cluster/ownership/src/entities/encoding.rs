@@ -8,13 +8,20 @@ use umbel_actors::supervision::__private::contained;
 /// Maximum length of an encoded value. It fits into the largest message that a link takes by default.
 pub(super) const VALUE_BYTES_MAX: usize = 63 << 20;
 
-/// Encodes a key or a record, by position.
+/// Encodes a record, by position.
 pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     guarded(|| codec::encode(value, &mut bytes, VALUE_BYTES_MAX)).map(|()| bytes)
 }
 
-/// Encodes a message or a state, with names if it needs them.
+/// Encodes a key by position, unless it would be read as another one.
+pub(super) fn encode_key<K: Serialize + DeserializeOwned>(key: &K) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    guarded(|| codec::encode_front(&(), key, |_, _| Ok(()), &mut bytes, VALUE_BYTES_MAX))
+        .map(|()| bytes)
+}
+
+/// Encodes a message, with names if it needs them.
 pub(super) fn encode_value<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     guarded(|| codec::encode_message(value, &mut bytes, VALUE_BYTES_MAX)).map(|()| bytes)

@@ -66,7 +66,7 @@ impl<K: Key> AnyKey for K {
     }
 
     fn encode(&self) -> Result<Vec<u8>, String> {
-        encoding::encode(self)
+        encoding::encode_key(self)
     }
 
     fn describe(&self) -> String {

@@ -129,12 +129,12 @@ impl<K: Key, M: RemoteMessage> Mail<K, M> {
     /// Appends the shard, the epoch, the key, and the message or notice. Only the last can have names,
     /// because some senders have only the bytes of the key.
     fn encode(&self, into: &mut Vec<u8>, bytes_max: usize) -> Result<(), EncodeError> {
-        let (front, rest): (_, Encode<'_>) = match self {
+        let (head, key, rest): (_, _, Encode<'_>) = match self {
             Self::Message { shard, epoch, key, message, .. } => {
-                ((*shard, epoch, key), &mut |into, max| codec::encode_message(message, into, max))
+                ((*shard, epoch), key, &mut |into, max| codec::encode_message(message, into, max))
             }
             Self::Notice { shard, epoch, key, notice, .. } => {
-                ((shard | NOTICE, epoch, key), &mut |into, max| {
+                ((shard | NOTICE, epoch), key, &mut |into, max| {
                     codec::encode_message(&**notice, into, max)
                 })
             }
@@ -144,7 +144,7 @@ impl<K: Key, M: RemoteMessage> Mail<K, M> {
                 ));
             }
         };
-        codec::encode_front(&front, rest, into, bytes_max)
+        codec::encode_front(&head, key, rest, into, bytes_max)
     }
 
     fn decode(bytes: &[u8], limits: Limits) -> Result<Self, DecodeError> {

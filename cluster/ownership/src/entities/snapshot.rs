@@ -77,8 +77,8 @@ impl Codec {
         }
     }
 
-    /// Encodes a record. That fails if a timer's message has an address or a reply. It never fails for a
-    /// key alone, because each key was encoded for its messages.
+    /// Encodes a record. That fails if a timer's message has an address or a reply, or if the key would
+    /// be read as another one.
     pub(super) fn encode(&self, record: Outgoing<'_>) -> Option<Vec<u8>> {
         (self.encode_record)(record).ok()
     }
@@ -93,6 +93,9 @@ impl Codec {
 }
 
 fn encode_record<K: Key>(record: Outgoing<'_>) -> Result<Vec<u8>, String> {
+    let (Record::Entity(key, _) | Record::Late(key) | Record::Unsaved(key, _)) = record;
+    // The state must not reach the entity of another key.
+    key.encode()?;
     encoding::encode(&record.map_key(|key| key.typed::<K>()))
 }
 

@@ -112,6 +112,20 @@ mod tests {
     }
 
     #[test]
+    fn a_variant_behind_a_skipped_one_arrives_from_any_node() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        enum Plan {
+            #[serde(skip)]
+            _Draft,
+            Free,
+            Paid,
+        }
+        for reader in [None, Some(Reader::of::<Plan>())] {
+            assert_eq!(decode(&encode(&Plan::Free, reader, 2).unwrap()), Ok(Plan::Free));
+        }
+    }
+
+    #[test]
     fn plain_arguments_keep_their_bytes_for_older_nodes_and_their_limit() {
         assert_eq!(encode(&7_u32, None, 1).unwrap(), [7]);
         assert_eq!(encode(&7_u32, Some(Reader::of::<u32>()), 2).unwrap(), [7]);

@@ -21,6 +21,8 @@ pub(super) struct Entry {
 
 #[umbel::actor(durable)]
 impl Account {
+    const SHARES_STATE: bool = true;
+
     pub fn open(&mut self, entries: u64) {
         self.entries = (1..=entries).map(Entry::new).collect();
     }

@@ -63,6 +63,7 @@ pub(super) enum ToCourier {
 impl Durable for Account {
     const KIND: &str = "account";
     const PURE: bool = true;
+    const SHARES_STATE: bool = true;
     type Message = ToAccount;
     type Answer = i64;
 

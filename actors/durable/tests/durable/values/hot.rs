@@ -1,7 +1,7 @@
 //! States that stay decoded between turns.
 
 use std::cell::Cell;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -66,6 +66,8 @@ impl Drop for Bomb {
 
 #[umbel::actor(durable)]
 impl Counter {
+    const SHARES_STATE: bool = true;
+
     pub fn add(&mut self, step: u64) -> u64 {
         self.count += step;
         self.count
@@ -189,9 +191,9 @@ async fn a_decoded_state_expires_after_a_second_even_if_it_is_read() {
     assert_eq!(ALIVE.get(), before, "an idle kind must drop its values");
 }
 
-/// Declares a test of a state in whose `$part` a read can count. `$decodings` are those of two harmless reads.
+/// Declares a test of a state in whose `$part` a read can count.
 macro_rules! changed_by_a_read {
-    ($test:ident, $actor:ident, $(#[$serde:meta])? $part:ty, $decodings:literal, $raise:expr) => {
+    ($test:ident, $actor:ident, $(#[$serde:meta])? $part:ty, $raise:expr) => {
         #[derive(Default, Serialize, Deserialize)]
         struct $actor {
             bulk: Bulk,
@@ -221,7 +223,7 @@ macro_rules! changed_by_a_read {
             DECODED.set(0);
             actor.read(0).await.unwrap();
             actor.read(0).await.unwrap();
-            assert_eq!(DECODED.get(), $decodings);
+            assert_eq!(DECODED.get(), 2);
             for _ in 0..2 {
                 assert_eq!(actor.read(1).await.unwrap(), 0);
                 assert_eq!(actor.read(1).await.unwrap(), 0);
@@ -241,22 +243,17 @@ struct Line {
     hits: Cell<u64>,
 }
 
-changed_by_a_read!(
-    a_change_in_a_mutex_ends_with_its_read,
-    Locked,
-    Arc<Mutex<u64>>,
-    2,
-    |it, step| { std::mem::replace(&mut *it.lock().unwrap(), step) }
-);
-changed_by_a_read!(a_change_in_a_newtype_ends_with_its_read, Wrapped, Hits, 0, |it, step| {
+changed_by_a_read!(a_change_in_a_mutex_ends_with_its_read, Locked, Arc<Mutex<u64>>, |it, step| {
+    std::mem::replace(&mut *it.lock().unwrap(), step)
+});
+changed_by_a_read!(a_change_in_a_newtype_ends_with_its_read, Wrapped, Hits, |it, step| {
     it.0.fetch_add(step, Relaxed)
 });
-changed_by_a_read!(a_change_in_a_skipped_field_ends_with_its_read, Skipped, #[serde(skip)] Cell<u64>, 2, Cell::replace);
+changed_by_a_read!(a_change_in_a_skipped_field_ends_with_its_read, Skipped, #[serde(skip)] Cell<u64>, Cell::replace);
 changed_by_a_read!(
     a_change_in_a_skipped_field_of_an_item_ends_with_its_read,
     Nested,
     [Box<Line>; 1],
-    2,
     |it, step| { it[0].hits.replace(step) }
 );
 changed_by_a_read!(
@@ -264,9 +261,45 @@ changed_by_a_read!(
     Flat,
     #[serde(flatten)]
     Line,
-    2,
     |it, step| { it.hits.replace(step) }
 );
+
+#[derive(Default, Serialize, Deserialize)]
+struct Padded(u32, u8, #[serde(skip)] AtomicBool);
+
+changed_by_a_read!(
+    a_change_in_a_field_that_fits_the_padding_ends_with_its_read,
+    Tight,
+    Padded,
+    |it, step| { it.2.swap(step > 0, Relaxed).into() }
+);
+
+#[tokio::test(start_paused = true)]
+async fn a_declared_kind_shares_any_state_between_reads_but_not_with_a_write() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Shared(u64, Phase);
+
+    impl Durable for Shared {
+        const KIND: &str = "shared";
+        const SHARES_STATE: bool = true;
+        type Message = bool;
+        type Answer = u64;
+
+        async fn handle(&mut self, reads: bool, _: &mut Turn<Self>) -> Result<u64, Failure> {
+            self.0 += u64::from(!reads);
+            let Phase::Open { hits } = &self.1;
+            Ok(hits.replace(hits.get() + 1))
+        }
+
+        fn only_reads(reads: &bool) -> bool {
+            *reads
+        }
+    }
+    let (_system, actors) = run::<Shared>(&Bench::new(), Options::new()).await;
+    for (reads, hits) in [(false, 0), (true, 0), (true, 1), (true, 2), (false, 0), (true, 0)] {
+        assert_eq!(actors.ask("a", reads).await, Ok(hits));
+    }
+}
 
 #[derive(Serialize, Deserialize)]
 enum Phase {
@@ -298,20 +331,17 @@ changed_by_a_read!(
     a_change_in_a_variant_ends_with_its_read,
     Phased,
     Phase,
-    1,
     |Phase::Open { hits }, step| hits.replace(step)
 );
 changed_by_a_read!(
     a_change_in_a_tagged_enum_ends_with_its_read,
     Tagged,
     Entry,
-    1,
     |Entry::Line(it), step| it.hits.replace(step)
 );
 
 #[tokio::test(start_paused = true)]
 async fn a_change_by_a_hand_written_read_ends_with_its_turn() {
-    /// The flag fits the padding, so neither the size nor the text shows it.
     #[derive(Default, Serialize, Deserialize)]
     struct Manual(u64, Bulk, #[serde(skip)] bool);
 

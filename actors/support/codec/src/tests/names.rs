@@ -147,6 +147,17 @@ proptest! {
     }
 
     #[test]
+    fn a_transcript_loses_nothing(rich in any_rich(), mixed in any_mixed(), text in r#"["\\a]*"#) {
+        let odd = (f32::NAN, c"a".to_owned(), vec![255_u8; 1024], BTreeMap::from([((1, 2), text)]));
+        let bytes = sent(&(Value::Null, rich, mixed, odd));
+        let input = form::after_mark(&bytes, Limits::default()).unwrap();
+        let text = comparison::transcript::of(input).unwrap();
+        let mut restored = named(&[]);
+        comparison::transcript::restore(&text, &mut restored).unwrap();
+        prop_assert_eq!(restored, bytes);
+    }
+
+    #[test]
     fn a_mutated_message_is_refused_or_is_a_valid_value(
         mixed in any_mixed(),
         mutations in vec((any::<prop::sample::Index>(), prop_oneof![0_u8..12, any::<u8>()]), 1..4),

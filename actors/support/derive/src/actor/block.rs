@@ -34,8 +34,8 @@ pub(super) struct Block {
     pub(super) host: Option<Host>,
     /// The constant `STOPS_WITH_LAST_ADDRESS`, which belongs in `impl Actor`.
     pub(super) constant: Option<ImplItem>,
-    /// The constant `FORMAT` and the function `upgrade`, which belong in `impl Durable`.
-    pub(super) of_format: Vec<ImplItem>,
+    /// The constants `FORMAT` and `SHARES_STATE`, and the function `upgrade`, which belong in `impl Durable`.
+    pub(super) of_durable: Vec<ImplItem>,
     /// True if a method may create a feed, so that all methods run in the scope of an `Origin`.
     pub(super) has_feeds: bool,
 }
@@ -79,7 +79,7 @@ impl Block {
         generics: Generics,
     ) -> Self {
         let visibility = parse_quote!(pub);
-        let (methods, rejected, hooks, host, constant, of_format) = Default::default();
+        let (methods, rejected, hooks, host, constant, of_durable) = Default::default();
         Self {
             form,
             options,
@@ -92,7 +92,7 @@ impl Block {
             hooks,
             host,
             constant,
-            of_format,
+            of_durable,
             has_feeds: false,
         }
     }
@@ -122,7 +122,7 @@ impl Block {
         let mut private = Vec::new();
         for mut member in std::mem::take(&mut item.items) {
             let is_method = matches!(&member, ImplItem::Fn(it) if it.sig.receiver().is_some());
-            let is_of_format = block.options.durable.is_some() && !is_method;
+            let is_of_durable = block.options.durable.is_some() && !is_method;
             match &mut member {
                 ImplItem::Const(it) if it.ident == "STOPS_WITH_LAST_ADDRESS" => {
                     it.vis = Visibility::Inherited;
@@ -131,10 +131,11 @@ impl Block {
                 }
                 ImplItem::Const(ImplItemConst { vis, ident, .. })
                 | ImplItem::Fn(ImplItemFn { vis, sig: Signature { ident, .. }, .. })
-                    if is_of_format && (ident == "FORMAT" || ident == "upgrade") =>
+                    if is_of_durable
+                        && (ident == "FORMAT" || ident == "SHARES_STATE" || ident == "upgrade") =>
                 {
                     *vis = Visibility::Inherited;
-                    block.of_format.push(member);
+                    block.of_durable.push(member);
                     continue;
                 }
                 ImplItem::Fn(it) if Hook::is_one(&it.sig) => {

@@ -220,7 +220,7 @@ fn of_implementation(block: &Block, actor: &Type) -> TokenStream {
 fn as_durable(block: &Block, actor: &Type, dispatch: Dispatch) -> TokenStream {
     let Dispatch { message, is_pure, run, is_reader, check_event } = dispatch;
     let check_event = check_constant(quote!(__CHECK_EVENT), check_event);
-    let (name, of_format) = (block.name(), &block.of_format);
+    let (name, of_durable) = (block.name(), &block.of_durable);
     let (durable, quiet) = (quote!(::umbel::durable), quiet());
     let state = advice::state(block, actor);
     quote_spanned! {block.ident.span()=>
@@ -232,7 +232,7 @@ fn as_durable(block: &Block, actor: &Type, dispatch: Dispatch) -> TokenStream {
             const PURE: bool = #is_pure;
             type Message = #message;
             type Answer = #durable::Json;
-            #(#of_format)*
+            #(#of_durable)*
             #check_event
 
             async fn handle(

@@ -1,40 +1,46 @@
-//! The search for the parts of a text that a type does not read.
+//! The comparison of a value with the copy that its own type reads. Both are JSON, or [transcripts](transcript).
 //!
 //! Under `tag`, `untagged` and `flatten`, serde drops unknown fields where no decoder can observe it. They
 //! are missing in the copy of the text, but so are aliases and skipped defaults. A *trial* separates the two:
 //! it puts a wrong value in the field, and decodes the text again. If that has no effect, the field is unread.
 
-use std::collections::VecDeque;
+mod difference;
+pub(crate) mod transcript;
+mod tree;
 
-use umbel_actors::supervision::__private::contained;
+use std::collections::{BTreeSet, VecDeque};
 
-use super::buffering::unmarked;
-use super::difference::{self, Difference};
-use super::tree::{Edit, Edits, Node, grouped, has_same_tokens};
+use umbel_supervision::__private::contained;
 
-/// A function that decodes a text as some type, and encodes the value again. It marks a buffered one.
-pub(super) type Copier = fn(&str) -> Result<String, String>;
+pub use self::difference::Difference;
+use self::tree::has_same_tokens;
+pub use self::tree::{Edit, Edits, Node, grouped, tokens};
+
+/// A function that decodes a text as some type, and encodes the value again.
+type Copier<'a> = &'a dyn Fn(&str) -> Result<String, String>;
 
 const WRONG_STRING: &str = r#""?7304-1958?""#;
 const WRONG_TYPE: &str = r#"[["?7304-1958?"]]"#;
 
-const EMPTY: [&str; 7] = ["null", "false", "0", "0.0", r#""""#, "[]", "{}"];
+const EMPTY: [&str; 9] = ["null", "false", "0", "+0", "0.0", "0.0f", r#""""#, "[]", "{}"];
 
 /// Maximum number of groups of differences that are tried, and of the parts of one group. It bounds the
 /// work for a map whose decoder drops thousands of entries.
 const GROUPS_MAX: usize = 64;
 
 /// A text and its copy, which differ.
-pub(super) struct Comparison<'a> {
-    pub(super) original: Node<'a>,
-    pub(super) copy: Node<'a>,
-    copier: Copier,
+pub struct Comparison<'a> {
+    /// The text that was decoded.
+    pub original: Node<'a>,
+    /// The text of the decoded value.
+    pub copy: Node<'a>,
+    copier: Copier<'a>,
 }
 
 impl<'a> Comparison<'a> {
     /// Returns `None` if the copy is complete, which is the usual case.
-    pub(super) fn new(original: &'a str, copy: &'a str, copier: Copier) -> Option<Self> {
-        (!has_same_tokens(unmarked(original), unmarked(copy))).then(|| Self {
+    pub fn new(original: &'a str, copy: &'a str, copier: Copier<'a>) -> Option<Self> {
+        (!has_same_tokens(original.trim_end(), copy.trim_end())).then(|| Self {
             original: Node::parse(original),
             copy: Node::parse(copy),
             copier,
@@ -42,19 +48,28 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the unknown fields, and the strings that the type reads as a fallback such as serde's `other`.
-    pub(super) fn unread(&self) -> Vec<Difference<'_>> {
+    pub fn unread(&self) -> Vec<Difference<'_>> {
         self.unread_among(|it| it.missing.is_some() || it.original.is_string())
     }
 
     /// Returns the path of an unknown field that has a value.
-    pub(super) fn unknown_field(&self) -> Option<String> {
+    pub fn unknown_field(&self) -> Option<String> {
         let unread = self.unread_among(|it| it.loses_data());
         unread.first().map(|it| self.original.path_to(it.subject()))
     }
 
     /// Describes the damage to a value that this program has just encoded. Other differences are the
     /// intention of the type, which may sort, round or prune.
-    pub(super) fn damage(&self) -> Option<String> {
+    pub fn damage(&self) -> Option<String> {
+        self.first_damage().map(|damage| {
+            format!(
+                "would be read as another value: {damage}; give an `untagged` enum a tag, and let \
+                 `skip_serializing_if` skip only the default of a field that is read"
+            )
+        })
+    }
+
+    fn first_damage(&self) -> Option<String> {
         let path = |it: &Difference<'_>| self.original.path_to(it.subject());
         if let Some(lost) = self.unread_among(|it| it.missing.is_some()).first() {
             return Some(format!("it would lose its field `{}`", path(lost)));
@@ -151,6 +166,23 @@ impl<'a> Comparison<'a> {
     }
 }
 
+/// Returns whether the copy `one` has kept a part of the original that the copy `other` has changed.
+///
+/// A part that both have changed, such as an age, shows the intention of the type, and no fault of an encoding.
+pub(crate) fn keeps_more(original: &str, one: &str, other: &str) -> bool {
+    if one == other {
+        return false;
+    }
+    let original = Node::parse(original);
+    let changed = |copy: &str| -> BTreeSet<usize> {
+        difference::between(&original, &Node::parse(copy))
+            .iter()
+            .map(|it| it.subject().at)
+            .collect()
+    };
+    !changed(other).is_subset(&changed(one))
+}
+
 /// Returns the edit for a trial. A field occurs a second time, which a struct refuses even if the field's own
 /// decoder accepts any value.
 fn wrong_value(difference: &Difference<'_>) -> (usize, Edit) {
@@ -165,8 +197,12 @@ fn wrong_value(difference: &Difference<'_>) -> (usize, Edit) {
 fn is_rounded(Difference { original, copy, .. }: &Difference<'_>) -> bool {
     let is_float = |text: &str| text.contains(['.', 'e']);
     let Ok(number) = original.text.parse::<f64>() else { return false };
+    let (float, nearest) = match copy.text.strip_suffix(transcript::F32) {
+        Some(float) => (float, f64::from(number as f32)),
+        None => (copy.text, number),
+    };
     !is_float(original.text)
-        && is_float(copy.text)
-        && copy.text.parse() == Ok(number)
-        && format!("{number:.0}") != original.text
+        && is_float(float)
+        && float.parse() == Ok(nearest)
+        && format!("{nearest:.0}") != original.text.trim_start_matches('+')
 }

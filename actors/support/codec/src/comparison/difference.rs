@@ -6,24 +6,25 @@ use super::tree::{Node, grouped};
 
 /// A field that the copy lacks, or a value that it has replaced.
 #[derive(Clone, Copy)]
-pub(super) struct Difference<'a> {
+pub struct Difference<'a> {
     /// The object that has the field, or the replaced value.
-    pub(super) original: &'a Node<'a>,
+    pub original: &'a Node<'a>,
     /// The counterpart of `original`.
-    pub(super) copy: &'a Node<'a>,
-    pub(super) missing: Option<&'a Node<'a>>,
+    pub copy: &'a Node<'a>,
+    /// The field, or `None` if the value was replaced.
+    pub missing: Option<&'a Node<'a>>,
     /// False within a list whose copy has another length. The counterpart is then a guess.
-    pub(super) is_sure: bool,
+    pub is_sure: bool,
 }
 
 impl<'a> Difference<'a> {
     /// Returns the missing field, or the replaced value.
-    pub(super) fn subject(&self) -> &'a Node<'a> {
+    pub fn subject(&self) -> &'a Node<'a> {
         self.missing.unwrap_or(self.original)
     }
 
     /// Returns whether this is a missing field that has a value.
-    pub(super) fn loses_data(&self) -> bool {
+    pub fn loses_data(&self) -> bool {
         self.missing.is_some_and(|it| it.text != "null")
     }
 }

@@ -2,37 +2,41 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use umbel_actors::__private::rendezvous::{mixed, place};
+use crate::hash::{mixed, place};
 
 /// The level below which values are not taken apart. The decoder gives up there, too.
 const LEVELS_MAX: usize = 128;
 
 /// A value within a JSON text.
-pub(super) struct Node<'a> {
+pub struct Node<'a> {
     /// The position in the text, which identifies the node.
-    pub(super) at: usize,
+    pub at: usize,
     /// The name of its field, with the quotes. It is empty for the root and for the item of a list.
-    pub(super) name: &'a str,
-    pub(super) text: &'a str,
-    pub(super) parts: Vec<Node<'a>>,
+    pub name: &'a str,
+    /// The text of the value, with all its parts.
+    pub text: &'a str,
+    /// The fields of an object, or the items of a list.
+    pub parts: Vec<Node<'a>>,
     /// A hash of the value. The order of parts does not count, because a `HashSet` has none.
-    pub(super) hash: u64,
+    pub hash: u64,
 }
 
 /// Changes to a tree, by the positions of their nodes.
-pub(super) type Edits = BTreeMap<usize, Edit>;
+pub type Edits = BTreeMap<usize, Edit>;
 
 /// A change to one node.
-pub(super) enum Edit {
+pub enum Edit {
+    /// Replaces the text of the node.
     Replace(String),
+    /// Removes the node from its object or list.
     Remove,
     /// Adds fields to an object, each as `"name":value`.
     Add(Vec<String>),
 }
 
 impl<'a> Node<'a> {
-    /// Parses a text that serde_json has written or read.
-    pub(super) fn parse(json: &'a str) -> Self {
+    /// Parses a text that serde_json has written or read, or a transcript of the named form.
+    pub fn parse(json: &'a str) -> Self {
         let mut tokens = tokens(json);
         let first = tokens.next().unwrap_or_default();
         Self::read(json, first, &mut tokens, 0)
@@ -68,54 +72,59 @@ impl<'a> Node<'a> {
         node
     }
 
-    pub(super) fn hash_with_name(&self) -> u64 {
+    /// Returns a hash of the value and of the name of its field.
+    pub fn hash_with_name(&self) -> u64 {
         mixed(place(self.name.as_bytes()) ^ mixed(self.hash))
     }
 
     /// Returns a hash of the names of the fields.
-    pub(super) fn shape(&self) -> u64 {
+    pub fn shape(&self) -> u64 {
         self.parts.iter().map(|it| mixed(place(it.name.as_bytes()))).fold(0, u64::wrapping_add)
     }
 
-    pub(super) fn is_object(&self) -> bool {
+    /// Returns whether the value is an object.
+    pub fn is_object(&self) -> bool {
         self.text.starts_with('{')
     }
 
-    pub(super) fn is_list(&self) -> bool {
+    /// Returns whether the value is a list.
+    pub fn is_list(&self) -> bool {
         self.text.starts_with('[')
     }
 
-    pub(super) fn is_string(&self) -> bool {
+    /// Returns whether the value is a string.
+    pub fn is_string(&self) -> bool {
         self.text.starts_with('"')
     }
 
-    pub(super) fn fields(&self) -> BTreeMap<&'a str, &Self> {
+    /// Returns the parts by their names.
+    pub fn fields(&self) -> BTreeMap<&'a str, &Self> {
         self.parts.iter().map(|it| (it.name, it)).collect()
     }
 
     /// Returns the first field if it is a string. serde writes the tag of an enum there.
-    pub(super) fn tag(&self) -> Option<&Self> {
+    pub fn tag(&self) -> Option<&Self> {
         self.parts.first().filter(|it| it.is_string())
     }
 
     /// Returns the node as `"name":value`.
-    pub(super) fn as_field(&self) -> String {
+    pub fn as_field(&self) -> String {
         format!("{}:{}", self.name, self.text)
     }
 
     /// Returns this node and all below it.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Self> {
+    pub fn all(&self) -> impl Iterator<Item = &Self> {
         let mut waiting = vec![self];
         std::iter::from_fn(move || waiting.pop().inspect(|it| waiting.extend(&it.parts)))
     }
 
     /// Returns the path to a node below this one, such as `lines.0.count`.
-    pub(super) fn path_to(&self, target: &Node<'_>) -> String {
+    pub fn path_to(&self, target: &Node<'_>) -> String {
         self.path_at(target.at)
     }
 
     /// Returns the path to the node at a position.
-    pub(super) fn path_at(&self, at: usize) -> String {
+    pub fn path_at(&self, at: usize) -> String {
         let mut steps = Vec::new();
         let mut node = self;
         while let Some(index) = node.parts.iter().rposition(|it| it.at <= at) {
@@ -129,7 +138,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the text with some changes.
-    pub(super) fn edited(&self, edits: &Edits) -> String {
+    pub fn edited(&self, edits: &Edits) -> String {
         if edits.range(self.at..self.at + self.text.len()).next().is_none() {
             return self.text.to_owned();
         }
@@ -149,7 +158,7 @@ impl<'a> Node<'a> {
 }
 
 /// Returns the brackets, names and plain values of a text, with their positions.
-pub(super) fn tokens(json: &str) -> impl Iterator<Item = (usize, &str)> {
+pub fn tokens(json: &str) -> impl Iterator<Item = (usize, &str)> {
     let is_gap = |byte: u8| matches!(byte, b',' | b':') || byte.is_ascii_whitespace();
     let bytes = json.as_bytes();
     let mut end = 0;
@@ -185,7 +194,7 @@ pub(super) fn has_same_tokens(one: &str, other: &str) -> bool {
 }
 
 /// Groups items by a key, and keeps their order within each group.
-pub(super) fn grouped<T, K: Ord>(
+pub fn grouped<T, K: Ord>(
     items: impl IntoIterator<Item = T>,
     key: impl Fn(&T) -> K,
 ) -> BTreeMap<K, VecDeque<T>> {
