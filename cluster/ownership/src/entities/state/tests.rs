@@ -101,7 +101,7 @@ fn a_new_version_reads_a_name_that_the_old_one_only_wrote() {
 }
 
 #[test]
-fn unchecked_ron_of_an_earlier_release_is_read_with_its_renames() {
+fn a_state_whose_names_are_only_written_moves_with_all_its_fields() {
     states! {
         #[serde(rename_all(serialize = "kebab-case"))]
         enum Order { InProgress { #[serde(rename(serialize = "sum"))] cents: Option<u8> } }
@@ -110,7 +110,7 @@ fn unchecked_ron_of_an_earlier_release_is_read_with_its_renames() {
     }
     let orders = (0..20).map(|it| (it, vec![Order::InProgress { cents: Some(it) }]));
     let shop = Shop { open_orders: Some(orders.collect()) };
-    assert_eq!(read(&ron::to_string(&shop).unwrap()), Ok(shop));
+    assert_eq!(moved(&shop), shop);
 }
 
 #[test]
@@ -153,4 +153,14 @@ fn a_state_that_ron_misreads_survives_a_new_field_and_a_rollback() {
     }
     check(|| Payment::Card { sum: Cents(5) });
     check(|| Price::One(Cents(5)));
+}
+
+#[test]
+fn a_state_that_both_forms_would_damage_does_not_move() {
+    states! {
+        #[serde(untagged)] enum Seat { Any { row: u8 }, Fixed { row: u8, number: u8 } }
+    }
+    assert_eq!(moved(&Seat::Any { row: 1 }), Seat::Any { row: 1 });
+    let why = write(&Seat::Fixed { row: 1, number: 2 }).unwrap_err();
+    assert!(why.contains("lose its field `number`"), "{why}");
 }
