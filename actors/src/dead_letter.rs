@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::watch::Exit;
+use crate::error::Unanswered;
+use crate::exit::Exit;
 
 /// A record of messages that were accepted but that no actor handled.
 ///
@@ -30,10 +31,10 @@ pub enum DeadLetterReason {
     /// A timer fired, but the message could not be sent. The text gives the reason.
     Timer(&'static str),
     /// The other node did not deliver the message.
-    Refused(crate::wire::Unanswered),
+    Refused(Unanswered),
     /// The message came from another node and could not be delivered here. The sender was notified,
     /// too.
-    Undeliverable(crate::wire::Unanswered),
+    Undeliverable(Unanswered),
     /// A policy does not allow the message.
     Denied,
     /// The sender has exceeded its rate of messages.

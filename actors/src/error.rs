@@ -1,12 +1,14 @@
 //! The errors of [`Address::tell`](crate::Address::tell) and [`Address::ask`](crate::Address::ask).
 
+mod unanswered;
+
 use std::time::Duration;
 
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
+pub use self::unanswered::Unanswered;
 use crate::codec::EncodeError;
-use crate::wire::Unanswered;
 
 /// The reason why a message was not sent.
 ///

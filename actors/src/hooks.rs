@@ -6,17 +6,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
+use futures_util::future::BoxFuture;
 use ractor::ActorCell;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use umbel_supervision::__private::contained;
 
+use crate::exit::Exit;
 use crate::lifecycle::{AnyIncarnation, Lifecycle};
 use crate::mailbox::envelope::Taker;
 use crate::methods::watchers::Watchers;
 use crate::owned::{Grant, LEASE_LOST};
 use crate::slot::{AnySlot, SlotHead};
 use crate::system::System;
-use crate::watch::Exit;
+use crate::task;
 
 /// The context of one incarnation's hooks.
 pub(crate) struct HookContext {
@@ -158,6 +161,20 @@ pub(crate) async fn outlasts_freeze() -> bool {
     let Some(grant) = with_grant(Arc::clone) else { return false };
     poll_fn(|cx| grant.lease.poll_thaw(cx)).await;
     !grant.is_lost()
+}
+
+/// Runs `work` as [`task::spawn`] does. If an owned actor calls this, the task is frozen whenever that actor is.
+///
+/// After the loss of the lease it waits for the end of the actors, which may cancel it.
+#[inline(never)]
+pub(crate) fn spawn_under_lease(mut work: BoxFuture<'static, ()>) -> JoinHandle<()> {
+    let Some(lease) = with_grant(|grant| grant.lease.clone()) else { return task::spawn(work) };
+    task::spawn(Box::pin(async move {
+        if poll_fn(|cx| lease.poll_under(work.as_mut(), cx)).await.is_none() {
+            lease.unused().await;
+            work.await;
+        }
+    }))
 }
 
 /// Returns whether one of an actor's own hooks is running on this thread. Its mailbox gets no room

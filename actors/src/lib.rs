@@ -58,6 +58,7 @@ pub mod codec;
 mod dead_letter;
 mod deadlock;
 mod error;
+mod exit;
 mod hooks;
 mod inspect;
 mod lifecycle;
@@ -99,6 +100,7 @@ pub use buggify::Buggify;
 pub use clock::{Clock, WallClock};
 pub use dead_letter::{DeadLetter, DeadLetterReason};
 pub use error::{AskError, TellError};
+pub use exit::Exit;
 pub use futures_util;
 pub use message::{Message, RemoteMessage};
 pub use myself::Myself;
@@ -120,7 +122,7 @@ pub use umbel_supervision::{
     self as supervision, Backoff, ChildSpec, Probe, Restart, Shutdown, Strategy, Supervisor,
     SupervisorRef,
 };
-pub use watch::{Exit, Watch};
+pub use watch::Watch;
 
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]

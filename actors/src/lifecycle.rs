@@ -21,11 +21,11 @@ pub(crate) use self::dependents::TaskGuard;
 pub(crate) use self::grace::Grace;
 pub(crate) use self::piped::{Work, WorkGuard};
 pub(crate) use self::state::{Event, Phase, Request, State};
+use crate::exit::Exit;
 use crate::live::Origin;
 use crate::mailbox::gate::Gate;
 use crate::mailbox::progress::Progress;
 use crate::slot::AnySlot;
-use crate::watch::Exit;
 
 /// The state of an incarnation, the bound of its mailbox, and everything that ends with it.
 ///

@@ -13,6 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use umbel_supervision::__private::chain;
 use umbel_supervision::__private::contained::Contained;
 
+use crate::exit::Exit;
 use crate::hooks::HookContext;
 use crate::lifecycle::{AnyIncarnation, Lifecycle};
 use crate::mailbox::MailboxOptions;
@@ -24,7 +25,6 @@ use crate::message::Message;
 use crate::slot::{Incarnation, IncarnationGuard, Reader, SlotOwner, Turn};
 use crate::system::System;
 use crate::time_slice::TimeSlice;
-use crate::watch::Exit;
 
 type HookResult<T = ()> = Result<T, ActorProcessingErr>;
 

@@ -40,12 +40,12 @@ use futures_util::FutureExt;
 use tokio::task::coop::unconstrained;
 
 use crate::address::Address;
+use crate::exit::Exit;
 use crate::lifecycle::{Event, Request};
 use crate::message::Message;
 use crate::simple::{Actor, ActorResult, Context};
 use crate::slot::{IncarnationGuard, Place, Reader, Slot, SlotOwner};
 use crate::system::System;
-use crate::watch::Exit;
 
 /// A [`Context`] without a running actor, for a test that calls the hooks itself.
 ///

@@ -17,7 +17,6 @@ use crate::lifecycle::{AnyIncarnation, Event, TaskGuard, Work};
 use crate::mailbox::envelope::{Charge, Credit};
 use crate::message::{Message, name_of};
 use crate::system::System;
-use crate::task;
 
 /// The shortest period of a timer, which is the resolution of tokio's.
 pub(crate) const PERIOD_MIN: Duration = Duration::from_millis(1);
@@ -41,7 +40,7 @@ impl Timer {
     pub(crate) fn of_hook(run: impl Future<Output = ()> + Send + 'static) -> Self {
         let task = match hooks::incarnation() {
             Some(owner) => TaskGuard::new(owner, None).spawn(run),
-            None => task::spawn_under_lease(Box::pin(run)).abort_handle(),
+            None => hooks::spawn_under_lease(Box::pin(run)).abort_handle(),
         };
         Self { task }
     }
@@ -188,7 +187,7 @@ impl<M: Message> Schedule<M> {
         let task = match owner {
             Some(owner) if is_own => TaskGuard::new(owner, None).spawn(run),
             Some(owner) => TaskGuard::new(owner, None).spawn(bounded(run)),
-            None => task::spawn_under_lease(Box::pin(bounded(run))).abort_handle(),
+            None => hooks::spawn_under_lease(Box::pin(bounded(run))).abort_handle(),
         };
         Timer { task }
     }

@@ -12,10 +12,11 @@ use super::{ASK_DEADLINE, Address, Target};
 use crate::ask::reply::Repeatable;
 use crate::clock::{after, time_out};
 use crate::error::{AskError, TellError};
+use crate::exit::Exit;
 use crate::message::RemoteMessage;
 use crate::named::{Instance, Named, Purpose};
 use crate::slot::{Outgoing, Sent};
-use crate::watch::{Exit, Watch};
+use crate::watch::Watch;
 
 /// The attempt to ask one instance.
 pub(super) struct Attempt {

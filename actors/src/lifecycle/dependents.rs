@@ -18,6 +18,7 @@ use super::cycles::Awaited;
 use super::piped::Piped;
 use super::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::address::AddressKey;
+use crate::hooks;
 use crate::live::Origin;
 use crate::slot::{AnySlot, while_draining};
 
@@ -168,8 +169,7 @@ impl TaskGuard {
     pub(crate) fn spawn(self, work: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let (owner, key) = (self.owner.clone(), self.key.clone());
         let work = AssertUnwindSafe(work).catch_unwind();
-        let task =
-            crate::task::spawn_under_lease(Box::pin(Task { work, guard: self })).abort_handle();
+        let task = hooks::spawn_under_lease(Box::pin(Task { work, guard: self })).abort_handle();
         // The task may have ended already.
         owner.lifecycle().change(|it| it.tasks.get_mut(&key).map(|it| it.replace(task.clone())));
         task

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::exit::Exit;
 use crate::mailbox::envelope::Envelope;
-use crate::watch::Exit;
 
 /// The unread messages of an actor that keeps them over a restart.
 ///

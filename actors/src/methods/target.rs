@@ -17,9 +17,9 @@ use super::route::{EntityPath, Route};
 use super::{Interface, IntoKey, Invocation, Keyed, Remote};
 use crate::address::Address;
 use crate::codec::pass;
+use crate::exit::Exit;
 use crate::simple::{Actor, Context};
 use crate::slot::Slot;
-use crate::watch::Exit;
 use crate::wire;
 
 /// The receiver of a handle's calls: an address, an entity or a service. A handle wraps one.

@@ -13,8 +13,9 @@ use tokio::time::Instant;
 
 use super::held_back::HeldBack;
 use crate::address::{ASK_DEADLINE, Endpoint};
+use crate::exit::Exit;
 use crate::system::System;
-use crate::watch::{EarlyWatches, Exit, Watch};
+use crate::watch::{EarlyWatches, Watch};
 use crate::wire::{ActorPath, Imported};
 
 /// The changing location of an owned actor.

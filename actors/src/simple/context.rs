@@ -11,13 +11,13 @@ use super::pipe::pipe;
 use super::stream::feed;
 use crate::address::{Address, AddressKey};
 use crate::error::TellError;
+use crate::exit::Exit;
 use crate::lifecycle::{AnyIncarnation, Request, TaskGuard, Work};
 use crate::mailbox::envelope::Admission;
 use crate::message::Message;
 use crate::slot::{Incarnation, Slot, SlotHead};
 use crate::system::System;
 use crate::timer::{Schedule, Timer};
-use crate::watch::Exit;
 
 /// An actor's access to itself and its system, in its hooks.
 ///

@@ -13,6 +13,7 @@ use umbel_supervision::__private::chain;
 use umbel_supervision::__private::contained::{self, Contained};
 
 use super::{Actor, ActorResult, Context};
+use crate::exit::Exit;
 use crate::hooks::HookContext;
 use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::mailbox::MailboxOptions;
@@ -21,7 +22,6 @@ use crate::methods::watchers::{Access, Registration, Watchers};
 use crate::owned::LEASE_LOST;
 use crate::slot::{IncarnationGuard, Reader, SlotHead, SlotOwner};
 use crate::system::System;
-use crate::watch::Exit;
 
 /// Time that [`Actor::failed`] may take. It delays the restart.
 const FAILED_WITHIN: Duration = Duration::from_secs(4);

@@ -9,6 +9,7 @@ use umbel_supervision::__private::contained;
 use super::{Incarnation, Place, SlotHead, SlotOwner};
 use crate::audit::Step;
 use crate::dead_letter::DeadLetterReason;
+use crate::exit::Exit;
 use crate::hooks::HookContext;
 use crate::lifecycle::{AnyIncarnation, Event, Lifecycle};
 use crate::mailbox::MailboxOptions;
@@ -16,7 +17,6 @@ use crate::mailbox::ractor_mailbox::RactorMailbox;
 use crate::message::{Addressee, Message};
 use crate::owned::LEASE_LOST;
 use crate::system::System;
-use crate::watch::Exit;
 
 /// The loop that reads the mailbox of an incarnation.
 pub(crate) enum Reader<M> {

@@ -12,12 +12,13 @@ use umbel_supervision::__private::contained;
 
 use crate::audit::Step;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
+use crate::exit::Exit;
 use crate::inspect::NOT_LISTED;
 use crate::lifecycle::{AnyIncarnation, Event, Request};
 use crate::message::Addressee;
 use crate::owned::Grant;
 use crate::system::WeakSystem;
-use crate::watch::{Exit, Watch};
+use crate::watch::Watch;
 
 /// The identity of an actor, its place in the system, and its observers.
 pub(crate) struct SlotHead {

@@ -14,6 +14,7 @@ use super::{AnySlot, Position, Reader, Receipt, Slot};
 use crate::ask::pending_asks::PendingAsks;
 use crate::ask::reply;
 use crate::dead_letter::DeadLetterReason;
+use crate::exit::Exit;
 use crate::hooks;
 use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Phase, Request, Work};
 use crate::mailbox::MailboxOptions;
@@ -24,7 +25,6 @@ use crate::mailbox::ractor_mailbox::RactorMailbox;
 use crate::message::{Addressee, Message, name_of};
 use crate::system::System;
 use crate::trace::Traces;
-use crate::watch::Exit;
 use crate::wire::Unanswered;
 
 /// An incarnation of an actor, from its start to its end: its state and its mailbox.

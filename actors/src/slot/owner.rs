@@ -10,8 +10,8 @@ use umbel_supervision::__private::contained::Contained;
 use super::Slot;
 use crate::ask::reply;
 use crate::dead_letter::DeadLetterReason;
+use crate::exit::Exit;
 use crate::message::{Message, name_of};
-use crate::watch::Exit;
 use crate::wire::Unanswered;
 
 /// A handle that each incarnation holds, and everything that can start the actor again. When the
