@@ -1,8 +1,9 @@
 //! The context of the hook that runs on this thread.
 
 use std::future::poll_fn;
+use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
@@ -12,16 +13,17 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use umbel_supervision::__private::contained;
 
+use crate::current::Current;
 use crate::exit::Exit;
-use crate::lifecycle::{AnyIncarnation, Lifecycle};
+use crate::lifecycle::{AnyIncarnation, Event, Lifecycle};
 use crate::mailbox::envelope::Taker;
-use crate::methods::watchers::Watchers;
-use crate::owned::{Grant, LEASE_LOST};
+use crate::owned::{FencingScope, Grant, LEASE_LOST};
 use crate::slot::{AnySlot, SlotHead};
 use crate::system::System;
 use crate::task;
 
 /// The context of one incarnation's hooks.
+#[derive(Clone)]
 pub(crate) struct HookContext {
     pub(crate) system: System,
     pub(crate) slot: Arc<dyn AnySlot>,
@@ -30,46 +32,60 @@ pub(crate) struct HookContext {
     pub(crate) position: u32,
     /// The grant of an owned actor, and the sign that its lease is in use.
     grant: Option<(Arc<Grant>, watch::Receiver<()>)>,
-    /// True while the timers that a hook starts to its own actor end with the incarnation.
-    owns_timers: AtomicBool,
-    /// True if timers to other actors are included.
-    owns_all_timers: AtomicBool,
-    /// The watchers of the actor's [entities](crate::owned::FencingScope), if the code is one of those and no hook.
-    pub(crate) entities: Option<Arc<Watchers>>,
+    /// The entity in whose turn the incarnation has begun.
+    started_by: Option<u64>,
 }
 
-scoped_tls::scoped_thread_local!(static CURRENT: HookContext);
+/// A [`HookContext`] that the actor's loop can enter.
+pub(crate) struct HookScope(Current);
 
-impl HookContext {
+impl HookScope {
     pub(crate) fn new(
         system: System,
         slot: Arc<dyn AnySlot>,
         incarnation: Arc<dyn AnyIncarnation>,
     ) -> Self {
-        let grant = slot.head().grant.get().map(|it| (it.clone(), it.lease.add_user()));
-        let (owns_timers, owns_all_timers) = (AtomicBool::new(true), AtomicBool::new(false));
-        let position = slot.head().position.load(Ordering::Relaxed);
-        Self {
+        Self(Current::Hook(HookContext {
+            position: slot.head().position.load(Ordering::Relaxed),
+            grant: slot.head().grant.get().map(|it| (it.clone(), it.lease.add_user())),
             system,
             slot,
             incarnation,
-            position,
-            grant,
-            owns_timers,
-            owns_all_timers,
-            entities: None,
-        }
+            started_by: FencingScope::running(),
+        }))
     }
 
-    pub(crate) fn for_entities(&self) -> Self {
-        let (system, slot) = (self.system.clone(), self.slot.clone());
-        Self { entities: Some(Arc::default()), ..Self::new(system, slot, self.incarnation.clone()) }
-    }
-
-    /// Runs `part` in this context, without any check.
+    /// Calls or polls a hook in this context. If it panics, records the failure, closes the mailbox,
+    /// and returns the text of the panic. An owned actor that has lost its grant fails in the same way,
+    /// and its hook is not called.
     #[inline]
-    pub(crate) fn enter<R>(&self, part: impl FnOnce() -> R) -> R {
-        CURRENT.set(self, part)
+    pub(crate) fn run<R>(&self, part: impl FnOnce() -> R) -> Result<R, String> {
+        if self.is_fenced() {
+            self.fail(LEASE_LOST.to_owned());
+            return Err(LEASE_LOST.to_owned());
+        }
+        self.0.enter(|| catch_unwind(AssertUnwindSafe(part))).map_err(|panic| {
+            let text = contained::panic_text(panic);
+            self.fail(format!("panicked: {text}"));
+            text
+        })
+    }
+}
+
+impl Deref for HookScope {
+    type Target = HookContext;
+
+    #[inline]
+    fn deref(&self) -> &HookContext {
+        let Current::Hook(context) = &self.0 else { unreachable!("the scope is made for hooks") };
+        context
+    }
+}
+
+impl HookContext {
+    /// Returns the entity that waits for the actor's start, and whose turn polls it.
+    pub(crate) fn waiting_entity(&self) -> Option<u64> {
+        self.started_by.filter(|_| !self.incarnation.lifecycle().state().has(Event::Started))
     }
 
     /// Returns whether the actor is owned, and has lost its right to run.
@@ -104,23 +120,7 @@ impl HookContext {
 
     /// Lets the timers that hooks start from now on outlive a restart.
     pub(crate) fn disown_later_timers(&self) {
-        self.owns_timers.store(false, Ordering::Relaxed);
-    }
-
-    /// Calls or polls a hook in this context. If it panics, records the failure, closes the mailbox,
-    /// and returns the text of the panic. An owned actor that has lost its grant fails in the same way,
-    /// and its hook is not called.
-    #[inline]
-    pub(crate) fn run<R>(&self, part: impl FnOnce() -> R) -> Result<R, String> {
-        if self.is_fenced() {
-            self.fail(LEASE_LOST.to_owned());
-            return Err(LEASE_LOST.to_owned());
-        }
-        CURRENT.set(self, || catch_unwind(AssertUnwindSafe(part))).map_err(|panic| {
-            let text = contained::panic_text(panic);
-            self.fail(format!("panicked: {text}"));
-            text
-        })
+        self.incarnation.lifecycle().owns_timers.store(false, Ordering::Relaxed);
     }
 
     /// Records that a hook has failed, and closes the mailbox.
@@ -134,13 +134,20 @@ impl HookContext {
 /// Passes the context of the hook that runs on this thread to `read`.
 #[inline]
 pub(crate) fn with<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
-    with_any(|current| current.entities.is_none().then(|| read(current)))?
+    Current::with(|current| match current {
+        Current::Hook(hook) => Some(read(hook)),
+        _ => None,
+    })
 }
 
-/// Passes the context of the hook or the entity that runs on this thread to `read`.
+/// Passes the context of the running hook, or that of the running entity's worker, to `read`.
 #[inline]
 pub(crate) fn with_any<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
-    CURRENT.is_set().then(|| CURRENT.with(read))
+    Current::with(|current| match current {
+        Current::Hook(hook) => Some(read(hook)),
+        Current::Entity { worker, .. } => Some(read(worker)),
+        _ => None,
+    })
 }
 
 /// Passes the grant of the owned actor whose hook is running on this thread to `read`.
@@ -204,11 +211,6 @@ pub(crate) fn taker() -> Option<Taker> {
     with_any(|current| taker_of(current.incarnation.lifecycle()))
 }
 
-/// Returns the id of the actor whose entity is running on this thread.
-pub(crate) fn worker_of_entity() -> Option<u64> {
-    with_any(|current| current.entities.is_some().then(|| current.slot.head().id))?
-}
-
 /// Returns the identity under which an incarnation takes requests.
 #[inline]
 pub(crate) fn taker_of(lifecycle: &Lifecycle) -> Taker {
@@ -219,8 +221,9 @@ pub(crate) fn taker_of(lifecycle: &Lifecycle) -> Taker {
 /// timer's receiver, if that is local.
 pub(crate) fn owner_of_timer(to: Option<&SlotHead>) -> Option<Arc<dyn AnyIncarnation>> {
     with(|current| {
-        let is_included = to.is_some_and(is_own) || current.owns_all_timers.load(Ordering::Relaxed);
-        let is_owned = is_included && current.owns_timers.load(Ordering::Relaxed);
+        let Lifecycle { owns_timers, owns_all_timers, .. } = current.incarnation.lifecycle();
+        let is_included = to.is_some_and(is_own) || owns_all_timers.load(Ordering::Relaxed);
+        let is_owned = is_included && owns_timers.load(Ordering::Relaxed);
         is_owned.then(|| current.incarnation.clone())
     })?
 }
@@ -232,5 +235,5 @@ pub(crate) fn owner_of_timer(to: Option<&SlotHead>) -> Option<Arc<dyn AnyIncarna
 /// `pre_start` and `post_start`.
 #[doc(hidden)]
 pub fn own_all_timers() {
-    with(|current| current.owns_all_timers.store(true, Ordering::Relaxed));
+    with(|current| current.incarnation.lifecycle().owns_all_timers.store(true, Ordering::Relaxed));
 }

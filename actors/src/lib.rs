@@ -55,6 +55,7 @@ mod avoidance;
 mod buggify;
 mod clock;
 pub mod codec;
+mod current;
 mod dead_letter;
 mod deadlock;
 mod error;

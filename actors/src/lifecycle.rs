@@ -2,6 +2,7 @@
 
 pub(crate) mod cycles;
 mod dependents;
+mod feeds;
 mod grace;
 mod piped;
 mod state;
@@ -18,11 +19,11 @@ use tokio::sync::Notify;
 
 use self::dependents::Dependents;
 pub(crate) use self::dependents::TaskGuard;
+use self::feeds::EarlyPolls;
 pub(crate) use self::grace::Grace;
 pub(crate) use self::piped::{Work, WorkGuard};
 pub(crate) use self::state::{Event, Phase, Request, State};
 use crate::exit::Exit;
-use crate::live::Origin;
 use crate::mailbox::gate::Gate;
 use crate::mailbox::progress::Progress;
 use crate::slot::AnySlot;
@@ -33,8 +34,7 @@ use crate::slot::AnySlot;
 #[repr(C)]
 pub(crate) struct Lifecycle {
     state: AtomicU8,
-    /// True if the dependents have an origin. It spares the tasks of other actors the lock.
-    has_origin: AtomicBool,
+    polls: EarlyPolls,
     pub(crate) progress: Progress,
     /// The actor's own cell in ractor, or that of its nearest ancestor which has one.
     pub(crate) cell: Option<ActorCell>,
@@ -42,6 +42,10 @@ pub(crate) struct Lifecycle {
     starter: Option<Weak<dyn AnyIncarnation>>,
     /// Notified when the incarnation is asked to end, and when its last child or task has ended.
     changed: Notify,
+    /// True while the timers that a hook starts to its own actor end with the incarnation.
+    pub(crate) owns_timers: AtomicBool,
+    /// True if timers to other actors are included.
+    pub(crate) owns_all_timers: AtomicBool,
     inner: Mutex<Inner>,
     pub(crate) gate: Gate,
 }
@@ -80,12 +84,14 @@ impl Lifecycle {
     ) -> Self {
         Self {
             state: AtomicU8::new(0),
-            has_origin: AtomicBool::new(false),
+            polls: EarlyPolls::default(),
             progress: Progress::default(),
             gate: Gate::new(capacity),
             cell,
             starter,
             changed: Notify::new(),
+            owns_timers: AtomicBool::new(true),
+            owns_all_timers: AtomicBool::new(false),
             inner: Mutex::default(),
         }
     }
@@ -123,15 +129,8 @@ impl Lifecycle {
     pub(crate) fn set_exit(&self, why: Exit) -> Exit {
         let why = why.cut();
         let exit = self.inner.lock().exit.get_or_insert(why).clone();
-        if let Some(origin) = self.existing_origin() {
-            origin.end();
-        }
+        self.interrupt_feeds();
         exit
-    }
-
-    #[inline]
-    fn existing_origin(&self) -> Option<Arc<Origin>> {
-        self.has_origin.load(Ordering::Acquire).then(|| self.read(|it| it.origin.clone()))?
     }
 
     /// Returns the reason of a failure that was recorded.
@@ -155,21 +154,6 @@ impl Lifecycle {
 }
 
 impl dyn AnyIncarnation {
-    /// Returns the origin of the incarnation's feeds. It ends as soon as the exit is known.
-    pub(crate) fn origin(self: Arc<Self>) -> Arc<Origin> {
-        let lifecycle = self.lifecycle();
-        let Inner { exit, dependents, .. } = &mut *lifecycle.inner.lock();
-        let origin = dependents.get_or_insert_default().origin.get_or_insert_with(|| {
-            let origin = Origin::of_actor(Arc::downgrade(&self));
-            if exit.is_some() {
-                origin.end();
-            }
-            lifecycle.has_origin.store(true, Ordering::Release);
-            Arc::new(origin)
-        });
-        origin.clone()
-    }
-
     /// Fails the incarnation after its current message, for a reason outside its hooks.
     pub(crate) fn fail(&self, why: String) {
         self.lifecycle().set_exit(Exit::Failed(why));

@@ -16,8 +16,7 @@ pub use futures_util::{Stream, StreamExt, stream};
 
 pub use self::error::FeedError;
 pub use self::feed::Feed;
-#[doc(hidden)]
-pub use self::origin::Origin;
+pub(crate) use self::origin::Origin;
 pub use self::position::{Position, Start};
 pub use self::presence::{Change, Member, MemberId, Presence};
 #[doc(hidden)]

@@ -14,7 +14,7 @@ use umbel_supervision::__private::chain;
 use umbel_supervision::__private::contained::Contained;
 
 use crate::exit::Exit;
-use crate::hooks::HookContext;
+use crate::hooks::{HookContext, HookScope};
 use crate::lifecycle::{AnyIncarnation, Lifecycle};
 use crate::mailbox::MailboxOptions;
 use crate::mailbox::backlog::Refill;
@@ -93,7 +93,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
         batch: &mut Batch<A::Msg>,
         state: &mut A::State,
     ) -> HookResult {
-        let (context, incarnation) = (&self.guard().hooks, self.guard().incarnation());
+        let (context, incarnation) = (&*self.guard().hooks, self.guard().incarnation());
         let Incarnation { lifecycle, backlog, .. } = &**incarnation;
         let mut left = ractor.batch_max;
         loop {
@@ -293,7 +293,7 @@ fn take<M: Message>(incarnation: &Arc<Incarnation<M>>, envelope: Envelope<M>) ->
 
 /// Runs a part of a hook in its context. A panic in it ends the actor.
 #[inline]
-fn within<R>(context: &HookContext, part: impl FnOnce() -> R) -> R {
+fn within<R>(context: &HookScope, part: impl FnOnce() -> R) -> R {
     // ractor drops a payload that is not text, and that drop may panic in turn.
     context.run(part).unwrap_or_else(|text| resume_unwind(Box::new(text)))
 }
@@ -318,7 +318,7 @@ pin_project! {
     #[project = WorkParts]
     enum Work<'a, 's, F, B, L> {
         One { #[pin] hook: Hook<'a, F>, slice: &'s mut TimeSlice, is_raw: bool },
-        Batch { context: &'a HookContext, batch: Pin<Box<B>> },
+        Batch { context: &'a HookScope, batch: Pin<Box<B>> },
         /// The actor takes the message after its thaw.
         Frozen { work: Pin<Box<L>> },
         /// The message was handled or skipped.
@@ -352,6 +352,7 @@ impl<F: Future<Output = HookResult>, B: Future<Output = HookResult>, L: Future<O
             WorkParts::Batch { context, batch } => {
                 ready!(context.poll_thaw(cx));
                 let _marked = context.mark_thread();
+                let _poll = context.incarnation.lifecycle().begin_hook_poll();
                 within(context, || batch.as_mut().poll(cx))
             }
             WorkParts::Frozen { work } => work.as_mut().poll(cx),
@@ -366,7 +367,7 @@ pin_project! {
     /// It is small and holds the hook's future only once, because ractor moves it several times
     /// before the first poll. An `async` block would hold the arguments of the hook twice.
     struct Hook<'a, F> {
-        context: &'a HookContext,
+        context: &'a HookScope,
         lifecycle: &'a Lifecycle,
         #[pin]
         future: F,
@@ -383,6 +384,7 @@ impl<F: Future<Output = HookResult<T>>, T> Future for Hook<'_, F> {
         let this = self.project();
         ready!(this.context.poll_thaw(cx));
         let _marked = this.context.mark_thread();
+        let _poll = this.lifecycle.begin_hook_poll();
         let polled = this.turn.in_span(|| within(this.context, || this.future.poll(cx)));
         record(this.context, this.lifecycle, polled)
     }

@@ -1,14 +1,13 @@
 //! The sender of a message, as links need it to keep its order.
 
+use std::future::poll_fn;
 use std::thread::{self, ThreadId};
 
+use futures_util::future::BoxFuture;
+
+use crate::current::Current;
 use crate::hooks;
 use crate::owned::FencingScope;
-
-tokio::task_local! {
-    /// The sender for which this task sends. The signature of a route has no room for it.
-    static REPRESENTED: Origin;
-}
 
 /// The sender of a message. Actors and entities change their tasks: `started` runs on the task that starts
 /// the actor, and a turn begins on its worker's task.
@@ -31,7 +30,11 @@ impl Origin {
     /// Returns the sender that is running on this thread.
     #[must_use]
     pub fn current() -> Self {
-        REPRESENTED.try_get().unwrap_or_else(|_| {
+        let held_back = Current::with(|current| match current {
+            Current::HeldBack(sender) => Some(*sender),
+            _ => None,
+        });
+        held_back.unwrap_or_else(|| {
             let caller = FencingScope::running()
                 .map(Caller::Entity)
                 .or_else(|| tokio::task::try_id().map(Caller::Task))
@@ -53,7 +56,8 @@ impl Origin {
     }
 
     /// Lets another task send a message of this sender.
-    pub(crate) async fn represent(self, send: impl Future<Output = ()>) {
-        REPRESENTED.scope(self, send).await;
+    pub(crate) async fn represent(self, mut send: BoxFuture<'_, ()>) {
+        let current = Current::HeldBack(self);
+        poll_fn(|cx| current.enter(|| send.as_mut().poll(cx))).await;
     }
 }

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use super::Holders;
 use super::graph::{Party, Rank, Wait};
 use super::tells::Tell;
-use crate::hooks;
+use crate::current::Current;
 use crate::lifecycle::cycles::{self, Actor, Awaited};
-use crate::owned::FencingScope;
 use crate::rendezvous::place;
 use crate::slot::AnySlot;
 use crate::system::System;
@@ -130,9 +129,14 @@ impl<'a> Survey<'a> {
 impl Sender {
     /// Returns the hook or the entity that is running on this thread, and its system.
     pub(super) fn current() -> Option<(System, Self)> {
-        let entity = FencingScope::current().map(|(_, entity)| entity);
-        let starter = FencingScope::running().filter(|_| entity.is_none());
-        hooks::with_any(|it| (it.system.clone(), Self { slot: it.slot.clone(), entity, starter }))
+        Current::with(|current| {
+            let (actor, entity, starter) = match current {
+                Current::Hook(hook) => (hook, None, hook.waiting_entity()),
+                Current::Entity { id, worker, .. } => (&**worker, Some(*id), None),
+                _ => return None,
+            };
+            Some((actor.system.clone(), Self { slot: actor.slot.clone(), entity, starter }))
+        })
     }
 
     pub(super) fn party(&self, node: u64) -> Party {

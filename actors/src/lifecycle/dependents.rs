@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use super::cycles::Awaited;
 use super::piped::Piped;
 use super::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::address::AddressKey;
+use crate::current::Current;
 use crate::hooks;
 use crate::live::Origin;
 use crate::slot::{AnySlot, while_draining};
@@ -169,7 +171,10 @@ impl TaskGuard {
     pub(crate) fn spawn(self, work: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let (owner, key) = (self.owner.clone(), self.key.clone());
         let work = AssertUnwindSafe(work).catch_unwind();
-        let task = hooks::spawn_under_lease(Box::pin(Task { work, guard: self })).abort_handle();
+        let current = Current::Task(owner.clone());
+        owner.lifecycle().polls.has_tasks.store(true, Ordering::Relaxed);
+        let task =
+            hooks::spawn_under_lease(Box::pin(Task { work, current, guard: self })).abort_handle();
         // The task may have ended already.
         owner.lifecycle().change(|it| it.tasks.get_mut(&key).map(|it| it.replace(task.clone())));
         task
@@ -192,6 +197,7 @@ pin_project! {
     struct Task<F> {
         #[pin]
         work: CatchUnwind<AssertUnwindSafe<F>>,
+        current: Current,
         guard: TaskGuard,
     }
 }
@@ -201,13 +207,11 @@ impl<F: Future<Output = ()>> Future for Task<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.project();
-        let origin = this.guard.owner.lifecycle().existing_origin();
-        Origin::run(origin.as_ref(), || {
-            if let Err(panic) = ready!(this.work.poll(cx)) {
-                let text = contained::panic_text(panic);
-                this.guard.owner.fail(format!("a task of the actor panicked: {text}"));
-            }
-            Poll::Ready(())
-        })
+        let _poll = this.guard.owner.lifecycle().begin_task_poll();
+        if let Err(panic) = ready!(this.current.enter(|| this.work.poll(cx))) {
+            let text = contained::panic_text(panic);
+            this.guard.owner.fail(format!("a task of the actor panicked: {text}"));
+        }
+        Poll::Ready(())
     }
 }

@@ -2,22 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::hooks;
+use crate::current::Current;
 use crate::lifecycle::{AnyIncarnation, Phase};
-use crate::owned::FencingScope;
 
 /// The incarnation that has created a feed. It distinguishes a complete stream from one whose sender was dropped
 /// with that incarnation.
 #[derive(Default)]
-pub struct Origin {
+pub(crate) struct Origin {
     /// `None` for an entity.
     actor: Option<Weak<dyn AnyIncarnation>>,
     has_ended: AtomicBool,
@@ -27,7 +24,7 @@ pub struct Origin {
     feeds: AtomicUsize,
 }
 
-/// The polls of the incarnation's methods and tasks, by their numbers.
+/// The polls of the incarnation's hooks and tasks, by their numbers.
 #[derive(Default)]
 struct Polls {
     latest: u64,
@@ -37,54 +34,30 @@ struct Polls {
 /// A guard that counts a feed as open, so that its entity is not passivated.
 pub(super) struct OpenFeed(Arc<Origin>);
 
-/// A guard around one poll.
-struct Running<'a>(&'a Origin, u64);
-
-/// A guard that ends an origin, unless it is emptied.
-struct Unfinished<'a>(Option<&'a Origin>);
-
-scoped_tls::scoped_thread_local!(static CURRENT: Arc<Origin>);
-
 impl Origin {
     pub(crate) fn of_actor(actor: Weak<dyn AnyIncarnation>) -> Self {
         Self { actor: Some(actor), ..Self::default() }
     }
 
     /// Returns the origin of the code that runs on this thread.
-    #[must_use]
-    pub fn current() -> Option<Arc<Self>> {
-        match CURRENT.is_set() {
-            true => Some(CURRENT.with(Arc::clone)),
-            false => {
-                hooks::incarnation().map(<dyn AnyIncarnation>::origin).or_else(FencingScope::origin)
-            }
-        }
-    }
-
-    /// Runs code of an origin. A panic ends the origin.
-    pub fn run<R>(origin: Option<&Arc<Self>>, work: impl FnOnce() -> R) -> R {
-        let Some(origin) = origin else { return work() };
-        let _running = origin.begin_poll();
-        CURRENT.set(origin, work)
-    }
-
-    /// Runs a turn of an origin. The origin ends if the turn panics, or is dropped before its end.
-    pub async fn scope<R>(origin: Option<Arc<Self>>, turn: impl Future<Output = R>) -> R {
-        let mut turn = pin!(turn);
-        let mut unfinished = Unfinished(origin.as_deref());
-        let output = poll_fn(|cx| Self::run(origin.as_ref(), || turn.as_mut().poll(cx))).await;
-        unfinished.0.take();
-        output
+    pub(super) fn current() -> Option<Arc<Self>> {
+        Current::with(|current| match current {
+            Current::Hook(hook) => Some(hook.incarnation.clone().origin()),
+            Current::Task(owner) => Some(owner.clone().origin()),
+            Current::Entity { id, watchers, .. } => Some(watchers.origin(*id)),
+            _ => None,
+        })
     }
 
     /// Interrupts the feeds. The host must call this before it drops the state.
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         self.has_ended.store(true, Ordering::SeqCst);
         self.ended.notify_waiters();
+        self.poll_returned.notify_waiters();
     }
 
     /// Returns whether a feed of this origin is open.
-    pub fn has_feeds(&self) -> bool {
+    pub(crate) fn has_feeds(&self) -> bool {
         self.feeds.load(Ordering::Relaxed) > 0
     }
 
@@ -93,7 +66,7 @@ impl Origin {
     }
 
     /// Waits for the end.
-    pub async fn ended(&self) {
+    pub(super) async fn ended(&self) {
         let ended = self.ended.notified();
         if !self.has_ended() {
             ended.await;
@@ -106,7 +79,7 @@ impl Origin {
         let latest = self.polls.lock().latest;
         loop {
             let returned = self.poll_returned.notified();
-            if self.polls.lock().running.first().is_none_or(|oldest| *oldest > latest) {
+            if self.has_ended() || !self.has_poll_up_to(latest) {
                 break;
             }
             returned.await;
@@ -117,11 +90,32 @@ impl Origin {
         !self.has_ended() && self.actor.as_ref().is_none_or(is_running)
     }
 
-    fn begin_poll(&self) -> Running<'_> {
+    fn has_poll_up_to(&self, latest: u64) -> bool {
+        let actor = self.actor.as_ref().and_then(Weak::upgrade);
+        actor.is_some_and(|it| it.lifecycle().has_early_poll())
+            || self.polls.lock().running.first().is_some_and(|oldest| *oldest <= latest)
+    }
+
+    /// Records that the host begins a poll, and returns its number.
+    pub(crate) fn begin_poll(&self) -> u64 {
         let polls = &mut *self.polls.lock();
         polls.latest += 1;
         polls.running.insert(polls.latest);
-        Running(self, polls.latest)
+        polls.latest
+    }
+
+    /// Records the end of a poll. One that has begun before this origin has no number.
+    pub(crate) fn end_poll(&self, number: Option<u64>) {
+        if let Some(number) = number {
+            self.polls.lock().running.remove(&number);
+        }
+        self.poll_returned.notify_waiters();
+    }
+
+    /// Records the end of an entity's poll. An entity has only one at a time.
+    pub(crate) fn end_only_poll(&self) {
+        self.polls.lock().running.clear();
+        self.poll_returned.notify_waiters();
     }
 }
 
@@ -135,24 +129,6 @@ impl OpenFeed {
 impl Drop for OpenFeed {
     fn drop(&mut self) {
         self.0.feeds.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-impl Drop for Running<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.0.end();
-        }
-        self.0.polls.lock().running.remove(&self.1);
-        self.0.poll_returned.notify_waiters();
-    }
-}
-
-impl Drop for Unfinished<'_> {
-    fn drop(&mut self) {
-        if let Some(origin) = self.0 {
-            origin.end();
-        }
     }
 }
 

@@ -1,8 +1,5 @@
 //! A message in an actor's mailbox, with its metadata.
-//!
-//! This module lies below the rest of the crate: it imports nothing but traces.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 
 use tokio::time::Instant;
@@ -10,6 +7,7 @@ use tracing::level_filters::LevelFilter;
 use tracing::{Level, Span};
 use umbel_supervision::__private::contained;
 
+use crate::current::current_trace;
 use crate::lifecycle::Work;
 use crate::trace::{TraceContext, Traces};
 
@@ -179,34 +177,4 @@ impl std::fmt::Debug for Charge {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Charge({} bytes)", self.bytes)
     }
-}
-
-thread_local! {
-    /// The trace of an event from another node, while this thread hands it to subscribers.
-    static PUBLISHED_TRACE: RefCell<Option<TraceContext>> = const { RefCell::new(None) };
-}
-
-/// Runs `hand_out`, and gives the messages that it sends a trace.
-///
-/// For an event from another node that is handed to the subscribers of this node.
-pub fn published<R>(trace: TraceContext, hand_out: impl FnOnce() -> R) -> R {
-    /// Restores the outer trace when dropped.
-    struct Outer(Option<TraceContext>);
-    impl Drop for Outer {
-        fn drop(&mut self) {
-            PUBLISHED_TRACE.set(self.0.take());
-        }
-    }
-    let _outer = Outer(PUBLISHED_TRACE.replace(Some(trace)));
-    hand_out()
-}
-
-/// Returns the trace that [`published`] has set.
-pub(crate) fn published_trace() -> Option<TraceContext> {
-    PUBLISHED_TRACE.with_borrow(Clone::clone)
-}
-
-/// Returns the trace that a message sent on this thread now continues.
-pub fn current_trace(traces: &dyn Traces) -> Option<TraceContext> {
-    published_trace().or_else(|| traces.current())
 }

@@ -23,6 +23,7 @@ use crate::simple::ActorResult;
 pub struct Watchers {
     state: Mutex<State>,
     has_any: AtomicBool,
+    has_origins: AtomicBool,
     next: AtomicU64,
 }
 
@@ -99,9 +100,35 @@ impl Watchers {
         self.fire(subject, outcome);
     }
 
-    /// Returns the origin of a subject's streams.
+    /// Polls or drops a turn of a subject. Its feeds do not complete meanwhile, because the turn may be failing.
+    /// `poll` must not panic.
+    #[inline]
+    pub fn track_poll<R>(&self, subject: u64, poll: impl FnOnce() -> R) -> R {
+        if let Some(origin) = self.existing_origin(subject) {
+            origin.begin_poll();
+        }
+        let result = poll();
+        // The poll may have created the origin.
+        if let Some(origin) = self.existing_origin(subject) {
+            origin.end_only_poll();
+        }
+        result
+    }
+
+    /// Returns the origin of a subject's streams, during one of its [polls](Self::track_poll).
     pub(crate) fn origin(&self, subject: u64) -> Arc<Origin> {
-        self.edit(|it| it.origins.entry(subject).or_default().clone())
+        let create = || {
+            let origin = Origin::default();
+            origin.begin_poll();
+            Arc::new(origin)
+        };
+        self.edit(|it| it.origins.entry(subject).or_insert_with(create).clone())
+    }
+
+    #[inline]
+    fn existing_origin(&self, subject: u64) -> Option<Arc<Origin>> {
+        let find = || self.state.lock().origins.get(&subject).cloned();
+        self.has_origins.load(Ordering::Acquire).then(find)?
     }
 
     fn keep(self: &Arc<Self>, subject: u64, signal: Signal) -> Arc<Registration> {
@@ -131,6 +158,7 @@ impl Watchers {
         let removed = change(&mut state);
         self.has_any
             .store(!(state.signals.is_empty() && state.origins.is_empty()), Ordering::Release);
+        self.has_origins.store(!state.origins.is_empty(), Ordering::Release);
         removed
     }
 }
@@ -155,9 +183,7 @@ impl Registration {
         turn: Pin<&mut (dyn Future<Output = ActorResult> + '_)>,
         cx: &mut Context<'_>,
     ) -> Poll<ActorResult> {
-        // A panic ends the current origin, and the actor's streams must go on.
-        let origin = Arc::default();
-        contained::run(|| Origin::run(Some(&origin), || turn.poll(cx))).unwrap_or_else(|why| {
+        contained::run(|| turn.poll(cx)).unwrap_or_else(|why| {
             tracing::error!(target: "umbel", why, "a watched method has panicked");
             self.fail(format!("the watched method has panicked: {why}"));
             Poll::Ready(Ok(()))

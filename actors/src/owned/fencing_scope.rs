@@ -1,55 +1,48 @@
 //! Code that an owned actor runs for others, such as the handlers of entities.
 
-use std::cell::Cell;
 use std::fmt;
 use std::sync::Arc;
 
 use umbel_supervision::__private::contained;
 
 use crate::ask::reply;
+use crate::current::Current;
 use crate::hooks::{self, HookContext};
-use crate::live::Origin;
 use crate::methods::watchers::Watchers;
 use crate::wire::Unanswered;
 
-thread_local! {
-    /// The entity that is running on this thread. A link has no other way to know the sender of a message.
-    static ENTITY: Cell<Option<u64>> = const { Cell::new(None) };
-}
-
 /// The context of an owned actor's entities. Their sends are fenced by the actor's grant, on any task.
 /// In all other respects they are not the actor: they may wait for its mailbox, and own no timers.
-pub struct FencingScope(HookContext);
+///
+/// Each task that polls entities has its own clone.
+#[derive(Clone)]
+pub struct FencingScope(Current);
 
 impl FencingScope {
     /// Returns the context for the entities of the actor whose hook is running on this thread.
     #[must_use]
     pub fn of_current() -> Option<Self> {
-        hooks::with(HookContext::for_entities).map(Self)
-    }
-
-    /// Returns the identities of the actor and of its entity, if that is [running](Self::run) on this thread.
-    #[must_use]
-    pub fn current() -> Option<(u64, u64)> {
-        hooks::worker_of_entity().zip(ENTITY.get())
+        let worker = Arc::new(hooks::with(HookContext::clone)?);
+        Some(Self(Current::Entity { id: 0, worker, watchers: Arc::default() }))
     }
 
     /// Returns the entity that is running on this thread, also in the start hook of an actor that it starts.
     #[must_use]
     pub fn running() -> Option<u64> {
-        ENTITY.get()
-    }
-
-    /// Returns the origin of the entity that is running on this thread.
-    pub(crate) fn origin() -> Option<Arc<Origin>> {
-        hooks::with_any(|it| Some(it.entities.as_ref()?.origin(ENTITY.get()?)))?
+        Current::with(|current| match current {
+            Current::Entity { id, .. } => Some(*id),
+            Current::Hook(hook) => hook.waiting_entity(),
+            _ => None,
+        })
     }
 
     /// Returns the watchers of the entities.
     #[inline]
     #[must_use]
     pub fn watchers(&self) -> &Arc<Watchers> {
-        let Some(watchers) = &self.0.entities else { unreachable!("a scope is made for entities") };
+        let Current::Entity { watchers, .. } = &self.0 else {
+            unreachable!("a scope is made for entities")
+        };
         watchers
     }
 
@@ -59,17 +52,17 @@ impl FencingScope {
     /// # Errors
     /// Returns the text of a panic.
     #[inline]
-    pub fn run<R>(&self, entity: u64, code: impl FnOnce() -> R) -> Result<R, String> {
-        let outer = ENTITY.replace(Some(entity));
-        let result = self.0.enter(|| contained::run(code));
-        ENTITY.set(outer);
-        result
+    pub fn run<R>(&mut self, entity: u64, code: impl FnOnce() -> R) -> Result<R, String> {
+        if let Current::Entity { id, .. } = &mut self.0 {
+            *id = entity;
+        }
+        self.watchers().track_poll(entity, || self.0.enter(|| contained::run(code)))
     }
 
     /// Drops a message that the actor has taken and no entity has seen. Its callers get `why`.
     pub fn refuse<M>(&self, message: M, why: &'static Unanswered) {
         // A panic in the message's `Drop` changes nothing.
-        let _ = self.run(0, || reply::drop_with_reason(why, message));
+        let _ = self.clone().run(0, || reply::drop_with_reason(why, message));
     }
 }
 

@@ -14,7 +14,7 @@ use umbel_supervision::__private::contained::{self, Contained};
 
 use super::{Actor, ActorResult, Context};
 use crate::exit::Exit;
-use crate::hooks::HookContext;
+use crate::hooks::{HookContext, HookScope};
 use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
@@ -253,17 +253,18 @@ fn with_failure(outcome: Outcome, lifecycle: &Lifecycle) -> Outcome {
 pin_project! {
     /// Hooks that run in their context. An error, a panic, a kill or the loss of a lease ends them.
     struct Guarded<'a, F> {
+        // Dropped before the hooks.
+        poller: Poller<'a>,
         #[pin]
         hooks: Option<F>,
-        poller: Poller<'a>,
     }
 }
 
 /// The part of [`Guarded`] that does not depend on the hooks.
 struct Poller<'a> {
-    context: &'a HookContext,
+    context: &'a HookScope,
     lifecycle: &'a Lifecycle,
-    /// The task that a request wakes.
+    /// The task that a request wakes, from the first wait of the hooks to their end.
     task: Option<task::Waker>,
 }
 
@@ -281,6 +282,9 @@ impl<F: Future<Output = ActorResult>> Future for Guarded<'_, F> {
         let mut this = self.project();
         let hooks = this.hooks.as_mut().as_pin_mut().expect("hooks are not polled after their end");
         let polled = this.poller.poll(hooks, cx);
+        if polled.is_ready() {
+            this.poller.task = None;
+        }
         if matches!(polled, Poll::Ready(Err(_))) {
             // An interrupted hook holds values of the user, whose `Drop` may panic.
             let _ = contained::run(&mut (|| this.hooks.set(None)) as &mut dyn FnMut());
@@ -300,6 +304,7 @@ impl Poller<'_> {
             return Poll::Ready(Err(Abnormal::Killed));
         }
         let _marked = self.context.mark_thread();
+        let _poll = self.lifecycle.begin_hook_poll();
         let is_frozen = self.context.poll_thaw(cx).is_pending();
         match self.context.run(|| if is_frozen { Poll::Pending } else { hooks.poll(cx) }) {
             Ok(Poll::Pending) => {}
@@ -319,5 +324,14 @@ impl Poller<'_> {
             }
         }
         Poll::Pending
+    }
+}
+
+impl Drop for Poller<'_> {
+    fn drop(&mut self) {
+        // The task was cancelled. The senders in its hooks must not complete their feeds.
+        if self.task.is_some() {
+            self.lifecycle.interrupt_feeds();
+        }
     }
 }

@@ -10,7 +10,7 @@ use super::{Incarnation, Place, SlotHead, SlotOwner};
 use crate::audit::Step;
 use crate::dead_letter::DeadLetterReason;
 use crate::exit::Exit;
-use crate::hooks::HookContext;
+use crate::hooks::HookScope;
 use crate::lifecycle::{AnyIncarnation, Event, Lifecycle};
 use crate::mailbox::MailboxOptions;
 use crate::mailbox::ractor_mailbox::RactorMailbox;
@@ -29,7 +29,7 @@ pub(crate) enum Reader<M> {
 /// The handle by which a loop holds its incarnation. Dropping it ends the incarnation, so it is
 /// dropped after the actor's state.
 pub(crate) struct IncarnationGuard<M: Message> {
-    pub(crate) hooks: HookContext,
+    pub(crate) hooks: HookScope,
     /// `None` only while the guard is dropped.
     end: Option<End<M>>,
 }
@@ -59,7 +59,7 @@ impl<M: Message> IncarnationGuard<M> {
             system.running().insert(Arc::clone(&owner) as _);
         }
         // The context copies the position, so the actor is listed before.
-        let hooks = HookContext::new(system, Arc::clone(&owner) as _, incarnation.clone());
+        let hooks = HookScope::new(system, Arc::clone(&owner) as _, incarnation.clone());
         Self { hooks, end: Some(End { incarnation, owner: Some(owner) }) }
     }
 

@@ -372,7 +372,7 @@ async fn stop(
     let subject = Subject { entity: host.identity(entity.key()), method: Method::STOPPED };
     let mut turn = Turn::new(turn::hook(entity, Hook::Stopped(why)));
     if host.lease.is_valid() && permit.is_valid() {
-        match turn::begin(host, subject, &mut turn) {
+        match turn::begin(host, &mut host.scope.clone(), subject, &mut turn) {
             Polled::Ended(outcome) => return outcome,
             Polled::Waits(_, rest) => turn = rest,
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use umbel_actors::__private::TimeSlice;
+use umbel_actors::__private::owned::FencingScope;
 
 use super::host::Host;
 use super::instance::{Hook, IdleEntities, Instance, Turn};
@@ -23,6 +24,7 @@ use super::turn::{self, Polled, Subject};
 /// The state that all shards of a worker share to run their turns.
 pub(super) struct Executor {
     pub(super) host: Arc<Host>,
+    pub(super) scope: FencingScope,
     pub(super) idle: Box<dyn IdleEntities>,
     /// The number of messages so far. It orders the uses of entities, and is cheaper than the time.
     pub(super) clock: NonZeroU64,
@@ -68,6 +70,7 @@ impl Executor {
     ) -> Self {
         Self {
             stopwatch: Stopwatch::new(host.label.methods().len()),
+            scope: host.scope.clone(),
             host,
             idle,
             clock: NonZeroU64::MIN,
@@ -108,7 +111,13 @@ impl Executor {
         let method = entity.handle(message, &mut self.message_turn);
         let subject = Subject { entity: identity, method };
         let began = self.stopwatch.start(method);
-        let polled = turn::begin_in(&mut self.slice, &self.host, subject, &mut self.message_turn);
+        let polled = turn::begin_in(
+            &mut self.slice,
+            &self.host,
+            &mut self.scope,
+            subject,
+            &mut self.message_turn,
+        );
         (polled, self.stopwatch.stop(method, began) && queue::can_read_ahead(&self.host))
     }
 
@@ -120,6 +129,6 @@ impl Executor {
         let identity = self.host.identity(entity.key());
         self.hook_turn.set(turn::hook(entity, hook));
         let subject = Subject { entity: identity, method: Method::of_hook(hook) };
-        turn::begin_in(&mut self.slice, &self.host, subject, &mut self.hook_turn)
+        turn::begin_in(&mut self.slice, &self.host, &mut self.scope, subject, &mut self.hook_turn)
     }
 }

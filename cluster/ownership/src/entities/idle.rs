@@ -51,7 +51,8 @@ pub(super) fn deliver<E: AsyncEntity>(
     let entity = table.activator.activate(key, shard.epoch, entry.take().map(|idle| idle.state));
     executor.message_turn.set(entity.run(message));
     let began = executor.stopwatch.start(subject.method);
-    let polled = turn::begin(&executor.host, subject, &mut executor.message_turn);
+    let polled =
+        turn::begin(&executor.host, &mut executor.scope, subject, &mut executor.message_turn);
     let gives_way =
         executor.stopwatch.stop(subject.method, began) && queue::can_read_ahead(&executor.host);
     match polled {

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 use umbel_actors::__private::TimeSlice;
-use umbel_actors::__private::owned::{LEASE_LOST, Lease};
+use umbel_actors::__private::owned::{FencingScope, LEASE_LOST, Lease};
 use umbel_actors::simple::ActorResult;
 use umbel_actors::supervision::__private::chain;
 use umbel_actors::supervision::__private::contained::{self, Contained};
@@ -48,6 +48,13 @@ pub(super) struct Parked {
     _task: AbortOnDropHandle<()>,
 }
 
+/// The part of a parked turn that its task owns.
+struct Waiting {
+    scope: FencingScope,
+    entity: Identity,
+    turn: Contained<Turn>,
+}
+
 /// Returns the memory for a turn. It allocates nothing yet.
 pub(super) fn vacant() -> Turn {
     Turn::new(pending())
@@ -55,11 +62,16 @@ pub(super) fn vacant() -> Turn {
 
 /// Polls a turn for the first time. One that has ended leaves its memory for the next turn.
 #[inline]
-pub(super) fn begin(host: &Host, subject: Subject, turn: &mut Turn) -> Polled {
+pub(super) fn begin(
+    host: &Host,
+    scope: &mut FencingScope,
+    subject: Subject,
+    turn: &mut Turn,
+) -> Polled {
     if host.is_frozen() {
         return Polled::Waits(subject, std::mem::replace(turn, vacant()));
     }
-    match poll(host, subject, turn, &mut Context::from_waker(Waker::noop())) {
+    match poll(host, scope, subject, turn, &mut Context::from_waker(Waker::noop())) {
         Poll::Ready(outcome) => Polled::Ended(outcome),
         Poll::Pending => Polled::Waits(subject, std::mem::replace(turn, vacant())),
     }
@@ -69,6 +81,7 @@ pub(super) fn begin(host: &Host, subject: Subject, turn: &mut Turn) -> Polled {
 pub(super) fn begin_in(
     slice: &mut TimeSlice,
     host: &Host,
+    scope: &mut FencingScope,
     subject: Subject,
     turn: &mut Turn,
 ) -> Polled {
@@ -76,15 +89,21 @@ pub(super) fn begin_in(
         return Polled::Waits(subject, std::mem::replace(turn, vacant()));
     }
     slice.begin_turn();
-    begin(host, subject, turn)
+    begin(host, scope, subject, turn)
 }
 
 /// Polls a turn. A panic ends only its entity.
 #[inline]
-fn poll(host: &Host, subject: Subject, turn: &mut Turn, cx: &mut Context<'_>) -> Poll<Outcome> {
+fn poll(
+    host: &Host,
+    scope: &mut FencingScope,
+    subject: Subject,
+    turn: &mut Turn,
+    cx: &mut Context<'_>,
+) -> Poll<Outcome> {
     let failed = |why| Poll::Ready(Outcome::Failed(format!("panicked: {why}")));
     let _marked = host.label.mark_thread(subject.method.0);
-    host.scope.run(subject.entity.0, || turn.poll(cx)).unwrap_or_else(failed)
+    scope.run(subject.entity.0, || turn.poll(cx)).unwrap_or_else(failed)
 }
 
 /// Runs a hook of an entity.
@@ -203,7 +222,11 @@ impl Parked {
         turn: Turn,
         done: impl FnOnce() + Send + 'static,
     ) -> Self {
-        let mut turn = Contained::new(turn);
+        let mut waiting = Waiting {
+            scope: host.scope.clone(),
+            entity: subject.entity,
+            turn: Contained::new(turn),
+        };
         let (sender, outcome) = oneshot::channel();
         let limit: BoxFuture<'_, _> = match subject.method {
             // `part` limits this hook.
@@ -216,7 +239,7 @@ impl Parked {
             if host.lease.is_lost() || permit.is_lost() {
                 return Poll::Ready(Outcome::Failed(LEASE_LOST.to_owned()));
             }
-            poll(&host, subject, &mut turn, cx)
+            poll(&host, &mut waiting.scope, subject, &mut waiting.turn, cx)
         });
         let task = async move {
             let outcome = select(rest, limit).await.factor_first().0;
@@ -235,5 +258,12 @@ impl Parked {
     /// Waits for the end of the turn.
     pub(super) async fn finish(mut self) -> Outcome {
         (&mut self.outcome).await.unwrap_or_else(|_| Outcome::Failed("cancelled".to_owned()))
+    }
+}
+
+/// A cancelled turn drops its senders before its entity, and their feeds must not complete in between.
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.scope.watchers().track_poll(self.entity.0, || self.turn.discard());
     }
 }

@@ -1,5 +1,6 @@
 //! Methods that return a stream.
 
+mod failures;
 mod names;
 mod site;
 

@@ -36,8 +36,6 @@ pub(super) struct Block {
     pub(super) constant: Option<ImplItem>,
     /// The constant `FORMAT` and the function `upgrade`, which belong in `impl Durable`.
     pub(super) of_format: Vec<ImplItem>,
-    /// True if a method may create a feed, so that all methods run in the scope of an `Origin`.
-    pub(super) has_feeds: bool,
 }
 
 pub(super) enum Form {
@@ -62,7 +60,6 @@ impl Block {
                 return None;
             }
         };
-        block.has_feeds |= block.options.durable.is_none() && streams::names_feed(item);
         block.check_options(mistakes);
         block.check_names(mistakes);
         for parameter in block.generics.clone().type_params().map(|it| &it.ident) {
@@ -93,7 +90,6 @@ impl Block {
             host,
             constant,
             of_format,
-            has_feeds: false,
         }
     }
 
@@ -151,12 +147,13 @@ impl Block {
                     if item.trait_.is_some() {
                         mistakes.keep(block.need_contexts(&it.sig));
                         marks.any().inspect(|it| mistakes.add(it, "write this in the trait"));
-                        block.has_feeds |= borrows_self(&it.sig) && streams::constrain(&mut it.sig);
+                        if borrows_self(&it.sig) {
+                            streams::constrain(&mut it.sig);
+                        }
                     } else if is_visible && borrows_self(&it.sig) {
                         let method = (&*it.attrs, &it.vis, &it.sig);
                         block.add(method, marks, Some(&item.self_ty));
                         if streams::constrain(&mut it.sig) {
-                            block.has_feeds = true;
                             streams::require_send(&mut it.sig, &block.generics);
                         }
                         // A message needs `pub` and `self`, and its arguments cannot borrow.
@@ -211,7 +208,6 @@ impl Block {
             } else if borrows_self(&it.sig) {
                 block.add((&it.attrs, &item.vis, &it.sig), marks, None);
                 if streams::constrain(&mut it.sig) {
-                    block.has_feeds = true;
                     let is_sized = parse_quote!(Self: ::core::marker::Sized);
                     it.sig.generics.make_where_clause().predicates.push(is_sized);
                 }

@@ -178,14 +178,6 @@ impl Method {
         let (span, function) = (ident.span(), at(ident.span(), quote!(#owner::#ident)));
         let actor = at(span, actor);
         let call = quote_spanned!(span=> #function(#actor, #(#values),*));
-        let origin = quote_spanned!(span=> ::umbel::live::Origin);
-        let call = match (block.has_feeds, self.is_async) {
-            (false, _) => call,
-            (true, false) => {
-                quote_spanned!(span=> #origin::run(#origin::current().as_ref(), || #call))
-            }
-            (true, true) => quote_spanned!(span=> #origin::scope(#origin::current(), #call)),
-        };
         let call = awaited(self.is_async, span, call);
         let call = match self.stream_depth {
             Some(depth) => streams::convert(&call, depth, span),

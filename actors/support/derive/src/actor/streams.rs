@@ -134,8 +134,8 @@ pub(super) fn refuse_feed(of: &Type, why: &str) -> Option<TokenStream> {
     names_feed(of).then(|| at(of.span(), check))
 }
 
-/// Returns whether code contains `Feed<` or `Feed::`. Any other `Feed` is the program's own type.
-pub(super) fn names_feed(code: &dyn ToTokens) -> bool {
+/// Returns whether a return type contains `Feed<` or `Feed::`. Any other `Feed` is the program's own type.
+fn names_feed(code: &dyn ToTokens) -> bool {
     let mut follows_name = false;
     code.to_token_stream().into_iter().any(|token| {
         let is_found = match &token {
