@@ -25,7 +25,6 @@ pub use self::local::{LocalEvents, PUBLISH_WITHIN};
 pub use self::options::{EventOptions, WhenFull};
 pub(crate) use self::reader::Traced;
 pub(crate) use self::runtime_bus::{HandlerSubscription, RuntimeBus};
-pub(crate) use self::wait_graph::handling;
 
 /// Something that happened and that modules may want to know about, wherever they run.
 ///

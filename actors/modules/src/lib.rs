@@ -127,6 +127,7 @@
 //! is no project template either: begin with a copy of the example `shop`. Routes need a
 //! dependency on axum 0.8, and `umbel-database` exports the sqlx that it uses.
 
+mod activity;
 mod builder;
 mod config;
 mod context;

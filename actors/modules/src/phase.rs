@@ -33,7 +33,6 @@ impl Phases {
     }
 
     /// Returns whether both are the phases of the same instance.
-    #[cfg(feature = "http")]
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.0.same_channel(&other.0)
     }

@@ -12,8 +12,9 @@ use umbel_actors::{Overflow, Subscription, System, Topic, TopicTypeError, TraceC
 use umbel_services::Payload;
 
 use super::reader::Traced;
-use super::wait_graph::{WaitGraph, handled_topic};
+use super::wait_graph::WaitGraph;
 use super::{EventBus, EventError, EventOptions, EventSource, Occurrence, WhenFull};
+use crate::activity::Activity;
 
 /// Maximum time for which [`Events::publish`](crate::Events::publish) waits for room in the queues
 /// of handlers.
@@ -45,7 +46,7 @@ impl LocalEvents {
     #[doc(hidden)]
     #[must_use]
     pub fn handled_topic() -> Option<&'static str> {
-        handled_topic()
+        Activity::handled_topic()
     }
 
     /// Records that a handler of `handled` waits for one of `topic`, until the result is dropped.
@@ -83,7 +84,7 @@ impl LocalEvents {
         }
         // A subscriber's queue is full. If this future gives up, that subscriber counts the event
         // as lost.
-        let _waiting = match handled_topic() {
+        let _waiting = match Activity::handled_topic() {
             None => None,
             Some(handled) => Some(self.waits.wait(handled, topic).ok_or_else(|| {
                 EventError::Circle { topic: topic.to_owned(), handled: handled.to_owned() }

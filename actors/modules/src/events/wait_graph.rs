@@ -5,22 +5,6 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-tokio::task_local! {
-    /// The topic whose event this task handles. A task-local, because `EventBus::publish` has no
-    /// parameter for it.
-    static HANDLED: &'static str;
-}
-
-/// Runs the handler of an event of `topic`, so that [`handled_topic`] returns it.
-pub(crate) async fn handling<T>(topic: &'static str, handler: impl Future<Output = T>) -> T {
-    HANDLED.scope(topic, handler).await
-}
-
-/// Returns the topic whose event the current task handles, or `None` outside a handler.
-pub(super) fn handled_topic() -> Option<&'static str> {
-    HANDLED.try_with(|topic| *topic).ok()
-}
-
 /// A graph of event handlers that wait for room in each other's queues. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WaitGraph(Arc<Mutex<Edges>>);

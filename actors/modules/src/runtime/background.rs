@@ -10,6 +10,7 @@ use umbel_actors::{Actor, ActorProcessingErr, ActorRef, ChildSpec, Message, Myse
 use umbel_services::Failure;
 
 use super::lifecycle::InstanceStatus;
+use crate::activity::Activity;
 use crate::context::ModuleContext;
 use crate::module::catch_panic;
 use crate::part::Part;
@@ -17,11 +18,6 @@ use crate::registration::Work;
 
 /// The time for which the restart of a module waits for the stored work of a part.
 const PAUSE_WITHIN: Duration = Duration::from_secs(1);
-
-tokio::task_local! {
-    /// The `running` of the current background task. It is task-local because a shutdown has no parameter for it.
-    static RUNNING: watch::Sender<()>;
-}
 
 #[derive(Message)]
 pub(super) struct Failed(Failure);
@@ -43,10 +39,6 @@ impl Task {
         let name = context.actor_name(&format!("task/{}", self.name));
         let child = context.system().child(name, move || (self.clone(), ()));
         child.backoff(context.options().module_backoff).with_handle(())
-    }
-
-    pub(super) fn is_caller(&self) -> bool {
-        RUNNING.try_with(|running| running.same_channel(&self.running)) == Ok(true)
     }
 
     async fn run(self) -> Result<(), Failure> {
@@ -75,7 +67,8 @@ impl Actor for Task {
         myself: ActorRef<Failed>,
         (): (),
     ) -> Result<JoinSet<()>, ActorProcessingErr> {
-        Ok(fail_with(&myself, RUNNING.scope(self.running.clone(), self.clone().run())))
+        let activity = Activity::Instance(self.context.phases().clone());
+        Ok(fail_with(&myself, activity.run(self.clone().run())))
     }
 
     async fn handle(

@@ -20,7 +20,6 @@ use umbel_http::__private::Group;
 use umbel_http::{HttpServer, Problem, Routes};
 use umbel_services::Failure;
 
-pub(super) use self::cut_off::is_handling;
 use super::admin_token::AdminToken;
 use super::instance::Instance;
 use super::lifecycle::InstanceStatus;

@@ -15,11 +15,11 @@ use umbel_actors::{
 use umbel_services::ServiceView;
 
 use super::availability::{Availability, Available};
-use super::background::Task;
 #[cfg(feature = "http")]
-use super::http::{Mount, is_handling};
+use super::http::Mount;
 use super::instance::Instance;
 use super::retiring::Retiring;
+use crate::activity::Activity;
 
 /// A loaded module. Its instances come and go when it is reloaded; one of them serves.
 pub(super) struct Loaded {
@@ -61,15 +61,11 @@ impl Loaded {
     /// one of its services, one of its tasks, or a handler of its events or HTTP requests.
     pub(super) fn is_caller(&self, system: &System) -> bool {
         let instance = self.current();
-        #[cfg(feature = "http")]
-        if is_handling(instance.context.phases()) {
-            return true;
-        }
         let supervisor = self.supervisor();
         let mut above = successors(system.calling_actor(), ActorCell::try_get_supervisor);
         above.any(|actor| Some(actor) == supervisor)
             || instance.views.iter().any(ServiceView::is_caller)
-            || instance.tasks.iter().any(Task::is_caller)
+            || Activity::is_of(instance.context.phases())
     }
 
     /// Returns how often the module was started, with any of its instances.

@@ -16,8 +16,9 @@ use umbel_actors::{
     Shutdown, TraceContext,
 };
 
+use crate::activity::Activity;
 use crate::context::ModuleContext;
-use crate::events::{Attendance, HandlerSubscription, Inbox, Running, Traced, handling};
+use crate::events::{Attendance, HandlerSubscription, Inbox, Running, Traced};
 use crate::module::panicked;
 use crate::registration::Handler;
 
@@ -208,7 +209,9 @@ impl Actor for Pump {
         let within = self.context.options().event;
         // Catch a panic, so that it fails only this event. If the actor ended, its restart would
         // count towards the module's restart limit.
-        let handled = AssertUnwindSafe(handling(self.topic, async { (self.handler)(event).await }));
+        let handled = AssertUnwindSafe(
+            Activity::Event(self.topic).run(async { (self.handler)(event).await }),
+        );
         let span = self.span(trace.as_ref());
         let handled = handled.catch_unwind().instrument(span.clone());
         let why = match timeout(within, handled).await {

@@ -17,22 +17,12 @@ use tokio::time::timeout;
 use umbel_http::__private::{Reader, UpgradeEnd};
 use umbel_http::Problem;
 
+use crate::activity::Activity;
 use crate::context::ModuleContext;
 use crate::phase::{Phase, Phases};
 
 /// Time in which the handlers of a retiring instance can send their last events and messages.
 const GRACE: Duration = Duration::from_secs(1);
-
-tokio::task_local! {
-    /// The phases of the instance whose HTTP request this task handles. They are task-local because
-    /// [`Runtime::unload`](crate::Runtime::unload) has no parameter for them.
-    static HANDLING: Phases;
-}
-
-/// Returns whether this task handles an HTTP request of the instance with these phases.
-pub(in crate::runtime) fn is_handling(phases: &Phases) -> bool {
-    HANDLING.try_with(|handling| handling.is_same(phases)) == Ok(true)
-}
 
 /// Handles a request, but answers 503 if its instance is cut off before the response begins.
 pub(super) async fn unless_cut_off(
@@ -46,7 +36,7 @@ pub(super) async fn unless_cut_off(
     let may_end = is_get && context.resources().extension.is_some();
     let mut response = tokio::select! {
         biased;
-        response = HANDLING.scope(phases.clone(), next.run(request)) => response,
+        response = Activity::Instance(phases.clone()).run(next.run(request)) => response,
         () = phases.until(Phase::CutOff) => {
             let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE)
                 .detail("the module was stopped before it had responded");
