@@ -153,6 +153,10 @@ pub mod __private {
     pub mod deadlock {
         pub use crate::deadlock::{FullQueue, Holders, Network, Wait, at_entity, attach, receive};
     }
+    pub mod feeds {
+        pub use crate::live::error::stopped;
+        pub use crate::live::position::{format_position, parse_position};
+    }
     pub mod inspect {
         pub use crate::inspect::*;
     }

@@ -1,9 +1,9 @@
 //! Streams that follow actors: their events, their answers and the members of a room.
 
-mod error;
+pub(crate) mod error;
 mod feed;
 mod origin;
-mod position;
+pub(crate) mod position;
 pub(crate) mod presence;
 mod progress;
 mod recorded;

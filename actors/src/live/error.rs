@@ -61,3 +61,9 @@ impl FeedError {
         Self::Failed(format!("its stream or an item has panicked: {text}"))
     }
 }
+
+/// Returns the error of a feed whose system has stopped.
+#[must_use]
+pub fn stopped() -> FeedError {
+    FeedError::interrupted("the system has stopped")
+}

@@ -55,3 +55,17 @@ impl fmt::Display for Position {
         f.write_str(&self.0)
     }
 }
+
+/// Returns a position of format 1, which has the version and three hexadecimal numbers.
+#[must_use]
+pub fn format_position([number, checksum, binding]: [u64; 3]) -> Position {
+    format!("1.{number:x}.{checksum:x}.{binding:x}").into()
+}
+
+/// Returns the numbers of a position of format 1.
+#[must_use]
+pub fn parse_position(text: &str) -> Option<[u64; 3]> {
+    let mut parts = text.strip_prefix("1.")?.splitn(3, '.');
+    let mut next = || u64::from_str_radix(parts.next()?, 16).ok();
+    Some([next()?, next()?, next()?])
+}

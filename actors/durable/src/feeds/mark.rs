@@ -5,6 +5,7 @@
 use std::borrow::Borrow;
 use std::sync::Arc;
 
+use umbel_actors::__private::feeds::{format_position, parse_position};
 use umbel_actors::__private::rendezvous::{mixed, place};
 use umbel_actors::live::{FeedError, Position};
 
@@ -63,13 +64,12 @@ impl Mark {
     pub(super) fn position(self, kind: &str, key: &str) -> Position {
         let (number, checksum) = self.last.map_or((self.through, 0), |it| (it.number, it.checksum));
         let check = hash([place(kind.as_bytes()), place(key.as_bytes()), number, checksum]) >> 32;
-        format!("1.{number:x}.{checksum:x}.{check:x}").into()
+        format_position([number, checksum, check])
     }
 
     pub(super) fn parse(position: &Position, kind: &str, key: &str) -> Option<Self> {
-        let mut parts = position.as_str().strip_prefix("1.")?.split('.');
-        let mut next = || u64::from_str_radix(parts.next()?, 16).ok();
-        let (number, checksum) = (next().filter(|it| *it <= NUMBER_MAX)?, next()?);
+        let [number, checksum, _] =
+            parse_position(position.as_str()).filter(|[number, ..]| *number <= NUMBER_MAX)?;
         let mark = match (number, checksum) {
             (_, 0) => Self::empty(number),
             (0, _) => return None,

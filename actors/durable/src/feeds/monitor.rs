@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use tokio::time::{Instant, sleep, sleep_until};
+use umbel_actors::__private::feeds::stopped;
 use umbel_actors::live::FeedError;
 
-use super::source::{counted, stopped};
+use super::source::counted;
 use super::{Feeds, Subject, kind_topic};
 use crate::hints::{Hint, Received};
 use crate::inbox::Inbox;

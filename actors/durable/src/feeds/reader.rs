@@ -10,12 +10,13 @@ use futures_util::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
+use umbel_actors::__private::feeds::stopped;
 use umbel_actors::Clock;
 use umbel_actors::live::{Feed, FeedError, Position, Progress, Recorded, Start};
 
 use super::mark::{Entry, Mark};
 use super::ring::{Next, Through};
-use super::source::{EVENTS_MAX, Page, Query, stopped};
+use super::source::{EVENTS_MAX, Page, Query};
 use super::tail::Anchor;
 use super::{Feeds, Subject, TailGuard};
 use crate::inbox::Inbox;

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, pending};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
+use umbel_actors::__private::feeds::stopped;
 use umbel_actors::live::FeedError;
 use umbel_actors::{Backoff, System};
 
@@ -85,17 +87,19 @@ impl Source {
     }
 
     /// Waits for the right to read. After a notification, it also waits in the queue of urgent reads.
-    pub(super) async fn permit(&self, hurry: &Notify) -> OwnedSemaphorePermit {
-        let urgent = async {
-            hurry.notified().await;
-            self.urgent.clone().acquire_owned().await
-        };
-        let permit = tokio::select! {
-            biased;
-            permit = urgent => permit,
-            permit = self.usual.clone().acquire_owned() => permit,
-        };
-        permit.expect("the semaphores are never closed")
+    pub(super) fn permit<'a>(&'a self, hurry: &'a Notify) -> BoxFuture<'a, OwnedSemaphorePermit> {
+        Box::pin(async move {
+            let urgent = async {
+                hurry.notified().await;
+                self.urgent.clone().acquire_owned().await
+            };
+            let permit = tokio::select! {
+                biased;
+                permit = urgent => permit,
+                permit = self.usual.clone().acquire_owned() => permit,
+            };
+            permit.expect("the semaphores are never closed")
+        })
     }
 
     /// Makes one try. Returns `None` after a pause if the store is unavailable.
@@ -132,10 +136,6 @@ impl Source {
     pub(super) fn omits(&self, safeguard: Safeguard) -> bool {
         cfg!(feature = "mutants") && self.store.probe().is_some_and(|it| it.omits(safeguard))
     }
-}
-
-pub(super) fn stopped() -> FeedError {
-    FeedError::Interrupted("the system has stopped".into())
 }
 
 /// Counts a read, and limits its time.

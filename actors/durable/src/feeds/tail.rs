@@ -5,16 +5,17 @@ use std::convert::Infallible;
 use std::mem::take;
 use std::sync::Arc;
 
-use futures_util::future::Shared;
+use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot, watch};
+use umbel_actors::__private::feeds::stopped;
 use umbel_actors::live::FeedError;
 
 use super::Subject;
 use super::mark::Mark;
 use super::ring::Ring;
-use super::source::{Attempt, Page, Query, Source, stopped};
+use super::source::{Attempt, Page, Query, Source};
 use crate::hints::{Hint, NewEvents, Received};
 use crate::probe::Safeguard;
 
@@ -272,9 +273,9 @@ impl Tail {
             while !self.state.lock().needs_read() {
                 self.wants_read.notified().await;
             }
-            let permit = Box::pin(self.source.permit(&self.hurry)).await;
+            let permit = self.source.permit(&self.hurry).await;
             let end = self.state.lock().begin_read();
-            let result = Box::pin(self.read(Query::Newest(end), permit, &mut failures)).await;
+            let result = self.read(Query::Newest(end), permit, &mut failures).await;
             let mut state = self.state.lock();
             match result {
                 Some(Ok(page)) => {
@@ -309,30 +310,32 @@ impl Tail {
             while self.state.lock().queries.is_empty() {
                 self.wants_page.notified().await;
             }
-            let mut permit = Box::pin(self.source.permit(&never)).await;
+            let mut permit = self.source.permit(&never).await;
             let Some((query, readers)) = self.state.lock().take_query(last) else { continue };
             last = query;
             while !readers.is_closed() {
-                if let Some(page) = Box::pin(self.read(query, permit, &mut failures)).await {
+                if let Some(page) = self.read(query, permit, &mut failures).await {
                     readers.send_replace(Some(page.map(Arc::new)));
                     break;
                 }
-                permit = Box::pin(self.source.permit(&never)).await;
+                permit = self.source.permit(&never).await;
             }
         }
     }
 
-    async fn read(
-        &self,
+    fn read<'a>(
+        &'a self,
         query: Query,
         permit: OwnedSemaphorePermit,
-        failures: &mut u32,
-    ) -> Option<Result<Page, FeedError>> {
-        let (kind, key) = (self.kind, self.subject.key().clone());
-        let result =
-            self.source.read(Attempt { kind, key, query, failures: *failures, permit }).await;
-        *failures = if result.is_some() { 0 } else { failures.saturating_add(1) };
-        result
+        failures: &'a mut u32,
+    ) -> BoxFuture<'a, Option<Result<Page, FeedError>>> {
+        Box::pin(async move {
+            let (kind, key) = (self.kind, self.subject.key().clone());
+            let result =
+                self.source.read(Attempt { kind, key, query, failures: *failures, permit }).await;
+            *failures = if result.is_some() { 0 } else { failures.saturating_add(1) };
+            result
+        })
     }
 }
 

@@ -14,7 +14,7 @@ use super::link::Link;
 use super::packet::{NAME_BYTES_MAX, Packet, Update};
 use super::room::{Deferred, List, Room};
 use super::value::Value;
-use crate::live::error::FeedError;
+use crate::live::error::{FeedError, stopped};
 
 /// The time for which the readers of a new room wait for the members of other nodes.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -276,7 +276,7 @@ impl Table {
 
     pub(super) fn check_running(&self) -> Result<(), FeedError> {
         if self.is_stopped {
-            return Err(FeedError::Interrupted("the system has stopped".to_owned()));
+            return Err(stopped());
         }
         Ok(())
     }

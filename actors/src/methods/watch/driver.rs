@@ -15,7 +15,7 @@ use crate::address::{ASK_DEADLINE, AddressKey};
 use crate::ask::reply::Answer;
 use crate::clock::after;
 use crate::error::AskError;
-use crate::live::FeedError;
+use crate::live::error::{FeedError, stopped};
 use crate::methods::encoding::OTHER_KIND;
 use crate::methods::{DurableError, Error};
 use crate::system::System;
@@ -65,10 +65,6 @@ pub(super) async fn run(
     loop {
         driver.follow_signal().await?;
     }
-}
-
-pub(super) fn stopped() -> FeedError {
-    FeedError::Interrupted("the system has stopped".into())
 }
 
 impl<'a> Driver<'a> {

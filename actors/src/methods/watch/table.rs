@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use super::driver::{self, stopped};
+use super::driver;
 use super::latest::Latest;
 use super::permits::Permits;
 use super::source::{Host, Source};
-use crate::live::FeedError;
+use crate::live::error::{FeedError, stopped};
 use crate::system::System;
 use crate::task;
 

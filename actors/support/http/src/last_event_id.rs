@@ -6,6 +6,7 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
+use umbel_actors::__private::feeds::parse_position;
 use umbel_actors::live::{Position, Start};
 
 /// The id that stands for no position. After an empty id a browser would send no header, so that an
@@ -61,11 +62,8 @@ pub(crate) fn repeats_feed(headers: &HeaderMap, uri: &Uri) -> bool {
 /// in a durable actor's events.
 pub(crate) fn resumes_feed(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name)?.to_str().ok();
-    let is_number = |part| u64::from_str_radix(part, 16).is_ok();
     text(ACCEPT.as_str()) == Some("text/event-stream")
-        && text("last-event-id")
-            .and_then(|id| id.strip_prefix("1."))
-            .is_some_and(|rest| rest.split('.').map(is_number).eq([true; 3]))
+        && text("last-event-id").and_then(parse_position).is_some()
 }
 
 impl<S: Sync> FromRequestParts<S> for LastEventId {
