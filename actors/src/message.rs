@@ -124,7 +124,7 @@ pub enum Addressee {
     Actor,
     /// The entity with this key.
     Entity(String),
-    /// A service. Each of its messages has a caller, which gets an error if the service refuses it.
+    /// A service. If it refuses a request, the caller gets an error, so a shutdown counts no loss.
     Service,
     /// No user has sent the message, so its loss is no dead letter.
     Internal,

@@ -28,12 +28,13 @@ impl<M: Message> SlotOwner<M> {
     fn lose_kept(&self) {
         let mut lost = BTreeMap::<_, u64>::new();
         for (envelope, bytes) in self.restart_buffer.close() {
-            *lost.entry((bytes > 0, name_of(&envelope.message))).or_default() += 1;
+            let message = &envelope.message;
+            *lost.entry((bytes > 0, message.addressee(), name_of(message))).or_default() += 1;
             reply::drop_with_reason(&Unanswered::NoSuchActor, Contained::new(envelope));
         }
-        for ((is_remote, name), count) in lost {
+        for ((is_remote, to, name), count) in lost {
             self.head.lose(
-                M::ADDRESSEE,
+                to,
                 name,
                 count,
                 match is_remote {
@@ -46,11 +47,12 @@ impl<M: Message> SlotOwner<M> {
             let (unread, exit) = retained.close();
             let mut lost = BTreeMap::<_, u64>::new();
             for envelope in unread {
-                *lost.entry(name_of(&envelope.message)).or_default() += 1;
+                let message = &envelope.message;
+                *lost.entry((message.addressee(), name_of(message))).or_default() += 1;
                 envelope.discard();
             }
-            for (name, count) in lost {
-                self.head.lose(M::ADDRESSEE, name, count, DeadLetterReason::Unread(exit.clone()));
+            for ((to, name), count) in lost {
+                self.head.lose(to, name, count, DeadLetterReason::Unread(exit.clone()));
             }
         }
     }
