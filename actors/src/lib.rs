@@ -54,9 +54,11 @@ mod audit;
 mod avoidance;
 mod buggify;
 mod clock;
+mod current;
 mod dead_letter;
 mod deadlock;
 mod error;
+mod exit;
 mod hooks;
 mod inspect;
 mod lifecycle;
@@ -95,6 +97,7 @@ pub use buggify::Buggify;
 pub use clock::{Clock, WallClock};
 pub use dead_letter::{DeadLetter, DeadLetterReason};
 pub use error::{AskError, TellError};
+pub use exit::Exit;
 pub use futures_util;
 pub use message::{Message, RemoteMessage};
 pub use myself::Myself;
@@ -120,7 +123,7 @@ pub use umbel_supervision::{
     self as supervision, Backoff, ChildSpec, Probe, Restart, Shutdown, Strategy, Supervisor,
     SupervisorRef,
 };
-pub use watch::{Exit, Watch};
+pub use watch::Watch;
 
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
@@ -152,6 +155,10 @@ pub mod __private {
     }
     pub mod deadlock {
         pub use crate::deadlock::{FullQueue, Holders, Network, Wait, at_entity, attach, receive};
+    }
+    pub mod feeds {
+        pub use crate::live::error::stopped;
+        pub use crate::live::position::{format_position, parse_position};
     }
     pub mod inspect {
         pub use crate::inspect::*;

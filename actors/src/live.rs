@@ -1,9 +1,9 @@
 //! Streams that follow actors: their events, their answers and the members of a room.
 
-mod error;
+pub(crate) mod error;
 mod feed;
 mod origin;
-mod position;
+pub(crate) mod position;
 pub(crate) mod presence;
 mod progress;
 mod recorded;
@@ -16,8 +16,7 @@ pub use futures_util::{Stream, StreamExt, stream};
 
 pub use self::error::FeedError;
 pub use self::feed::Feed;
-#[doc(hidden)]
-pub use self::origin::Origin;
+pub(crate) use self::origin::Origin;
 pub use self::position::{Position, Start};
 pub use self::presence::{Change, Member, MemberId, Presence};
 #[doc(hidden)]
