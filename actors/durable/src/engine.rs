@@ -15,17 +15,16 @@ mod flights;
 mod locks;
 mod order;
 mod planning;
+mod polls;
 mod rate;
 mod reading;
 mod requests;
 mod shard;
 mod shard_set;
 mod suspects;
-#[cfg(test)]
-mod tests;
 mod turns;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,29 +32,28 @@ use tokio::time::Instant;
 use umbel_actors::__private::rendezvous::mixed;
 
 use self::actor::{Actor, Job};
-use self::batch::Done;
+use self::batch::Unsent;
 use self::cache::Cache;
 pub(crate) use self::ending::{Change, Effects, Ending};
 use self::erasure::Erasure;
 use self::flights::Flights;
 pub(crate) use self::flights::{Call, Reply};
+use self::order::Order;
+use self::polls::Polls;
 pub(crate) use self::rate::RESERVED_WAIT_MAX;
 use self::rate::Rate;
-use self::shard::Shard;
+use self::reading::Reads;
+use self::shard::{Doubts, Shard};
 use self::shard_set::ShardSet;
 pub use self::suspects::MARK;
 use self::suspects::Suspects;
-use self::turns::Ready;
 pub(crate) use self::turns::Start;
+use self::turns::Turns;
 use crate::isolation::Isolation;
 use crate::options::Options;
 use crate::probe::{Probe, Safeguard, Step};
-use crate::recent::Recent;
 use crate::request::{Caller, Outcome};
-use crate::store::{Mail, Overlap, SHARDS, shard_of};
-
-/// Interval at which a holder reads its mail without a hint. This also shows a lost shard.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+use crate::store::{Mail, SHARDS, shard_of};
 
 /// The time on both clocks.
 #[derive(Clone, Copy)]
@@ -120,56 +118,23 @@ pub(crate) struct Engine {
     shards: [Shard; SHARDS],
     /// The shards that may have a time for their next mail, their claim or their end.
     timed: ShardSet,
-    wants_mail: ShardSet,
-    /// The shards in which an ask was deferred since the last lookup began.
-    wants_lookup: ShardSet,
+    doubts: Doubts,
     cache: Cache,
-    ready: Ready,
-    rate: Option<Rate>,
-    suspects: Suspects,
-    erasures: VecDeque<Erasure>,
-    isolation: Arc<Isolation>,
-    /// True if the last read has come from the store's queues.
-    has_queues: bool,
-    /// True if the holder must learn of pauses, even if it has no room for mail.
-    wants_pauses: bool,
-    /// The actors that need their state or a receipt.
-    unread: VecDeque<Arc<str>>,
-    /// The keys and ids of the mail in the lookup that is in progress.
-    sought: Vec<(Arc<str>, i64)>,
-    /// The tenures and ids of the mail whose turn this holder has committed. It spares most lookups.
-    taken: Recent<(u64, i64), ()>,
-    /// The number of tells that this holder has stored.
-    told: u64,
-    running: usize,
-    /// The length of the state of each pure turn that runs on a large one, and the sum of those.
-    large_turns: BTreeMap<u64, usize>,
-    running_bytes: usize,
-    /// For each job that ran at the last change of the options, whether it began as a last attempt.
-    last_attempts: BTreeMap<u64, bool>,
-    /// The turns that have ended and wait for a commit, in order.
-    pending: VecDeque<Done>,
-    pending_shards: ShardSet,
-    /// The turns that have ended and wait only for a read of their stamps.
-    checks: Vec<Done>,
-    /// The length of the turns in both lists.
-    pending_bytes: usize,
-    overlap: Overlap,
-    flights: Flights,
-    /// A bit for each shard that must not be claimed before the cluster has confirmed its grant.
-    doubted: u64,
-    /// The bits of those for which no check has begun.
-    unchecked: u64,
     /// The requests and the mail that this holder has taken and not finished.
     requests: Load,
     letters: Load,
     /// The time at which the next waiting request may have expired.
     expiry: Option<Instant>,
-    poll_at: Instant,
-    /// The time from which the polls count, if they keep step with those of other kinds.
-    polls_from: Option<Instant>,
-    /// True if the last tick has begun a poll while the kind made no call and expected no mail.
-    polls_idly: bool,
+    order: Order,
+    polls: Polls,
+    reads: Reads,
+    turns: Turns,
+    rate: Option<Rate>,
+    suspects: Suspects,
+    isolation: Arc<Isolation>,
+    erasures: VecDeque<Erasure>,
+    unsent: Unsent,
+    flights: Flights,
     outputs: Vec<Output>,
 }
 
@@ -190,36 +155,19 @@ impl Engine {
             random: seed,
             shards: std::array::from_fn(|_| Shard::default()),
             timed: ShardSet::default(),
-            wants_mail: ShardSet::default(),
-            wants_lookup: ShardSet::default(),
-            ready: Ready::default(),
-            suspects: Suspects::default(),
-            erasures: VecDeque::new(),
-            isolation,
-            has_queues: false,
-            wants_pauses: false,
-            unread: VecDeque::new(),
-            sought: Vec::new(),
-            taken: Recent::default(),
-            told: 0,
-            running: 0,
-            large_turns: BTreeMap::new(),
-            running_bytes: 0,
-            last_attempts: BTreeMap::new(),
-            pending: VecDeque::new(),
-            pending_shards: ShardSet::default(),
-            checks: Vec::new(),
-            pending_bytes: 0,
-            overlap: Overlap::None,
-            flights: Flights::new(),
-            doubted: 0,
-            unchecked: 0,
+            doubts: Doubts::default(),
             requests: Load::default(),
             letters: Load::default(),
             expiry: None,
-            poll_at: now.instant + POLL_INTERVAL,
-            polls_from: None,
-            polls_idly: false,
+            order: Order::default(),
+            polls: Polls::new(now.instant),
+            reads: Reads::default(),
+            turns: Turns::default(),
+            suspects: Suspects::default(),
+            isolation,
+            erasures: VecDeque::new(),
+            unsent: Unsent::default(),
+            flights: Flights::new(),
             outputs: Vec::new(),
         }
     }
@@ -231,21 +179,12 @@ impl Engine {
             self.expire();
         }
         self.retry_suspects();
-        self.polls_idly = false;
-        if self.poll_at <= now.instant {
-            self.polls_idly = self.wants_mail.is_empty() && self.flights.all.is_empty();
-            self.wants_pauses = self.has_queues;
-            self.cache.hot.expire(now.instant);
-            self.poll_at = now.instant + self.poll_pause();
-            if !self.omits(Safeguard::Polls) {
-                self.wants_mail = ShardSet::ALL;
-            }
-        }
+        self.poll_if_due();
         for number in self.timed.iter() {
             let shard = &mut self.shards[usize::from(number)];
             if shard.next_due.take_if(|due| *due <= now.wall).is_some() {
-                self.polls_idly = false;
-                self.wants_mail.insert(number);
+                self.polls.is_idle = false;
+                self.reads.wants_mail.insert(number);
             }
             if shard.next_due.is_none() && shard.leaves_at.or(shard.claims_at).is_none() {
                 self.timed.remove(number);
@@ -254,28 +193,6 @@ impl Engine {
                 self.revoke(number);
             }
         }
-    }
-
-    /// Returns the time until the next poll. Idle kinds keep step, and busy ones drift apart, because each reads by itself.
-    fn poll_pause(&mut self) -> Duration {
-        let Some(from) = self.polls_from else { return POLL_INTERVAL };
-        let early_ns = match self.polls_idly {
-            true => (self.now.instant - from).as_nanos() % POLL_INTERVAL.as_nanos(),
-            false => u128::from(self.draw()) % (POLL_INTERVAL.as_nanos() / 4),
-        };
-        POLL_INTERVAL.saturating_sub(Duration::from_nanos(early_ns as u64))
-    }
-
-    /// Sets the time from which the polls count.
-    pub(crate) fn set_polls_from(&mut self, from: Option<Instant>) {
-        self.polls_from = from;
-    }
-
-    /// Returns whether a new call is the poll of a kind that has no other work.
-    pub(crate) fn is_idle_poll(&self, call: &Call) -> bool {
-        self.polls_idly
-            && self.requests.count + self.letters.count == 0
-            && matches!(call, Call::Read(read, _) if !read.mail.is_empty())
     }
 
     /// Returns the time of the next [`tick`](Self::tick) that has something to do.
@@ -297,7 +214,7 @@ impl Engine {
         ];
         let pauses = pauses.map(|it| it.filter(|it| *it > instant));
         let times = of_shards.chain(pauses).chain([self.expiry, self.suspects.retry_at]);
-        times.flatten().fold(self.poll_at, Instant::min)
+        times.flatten().fold(self.polls.next_at, Instant::min)
     }
 
     /// Returns the instructions since the last call.
@@ -336,7 +253,7 @@ impl Engine {
     fn settle(&mut self, job: Job, outcome: Outcome) {
         if self.actor(job.key()).is_some_and(|actor| actor.release(&job)) {
             // Reads have skipped the actor until now.
-            self.wants_mail.insert(shard_of(job.key()));
+            self.reads.wants_mail.insert(shard_of(job.key()));
         }
         self.finish(job, outcome);
     }

@@ -32,7 +32,11 @@ impl Engine {
 
     /// Returns the same for a turn that has begun. Its handler relies on that, so new options do not change it.
     pub(super) fn was_last_attempt(&self, turn: u64, mail: &Mail, began: i64) -> bool {
-        self.last_attempts.get(&turn).copied().unwrap_or_else(|| self.is_last_attempt(mail, began))
+        self.turns
+            .last_attempts
+            .get(&turn)
+            .copied()
+            .unwrap_or_else(|| self.is_last_attempt(mail, began))
     }
 
     /// Replaces mail whose attempt has failed by its next attempt, or by a dead letter.

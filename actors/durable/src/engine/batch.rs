@@ -24,6 +24,18 @@ const BATCH_BYTES: usize = 4 << 20;
 /// The length from which it takes no further shard, if other commits can take those.
 const SPREAD_BYTES: usize = 1 << 20;
 
+/// The turns that have ended, and are in no call of the store.
+#[derive(Default)]
+pub(super) struct Unsent {
+    /// The turns that wait for a commit, in order, and their shards.
+    pub(super) pending: VecDeque<Done>,
+    pub(super) shards: ShardSet,
+    /// The turns that wait only for a read of their stamps.
+    pub(super) checks: Vec<Done>,
+    /// The length of the turns in both lists.
+    pub(super) bytes: usize,
+}
+
 /// A turn that waits for its commit, or for a check of its stamp if it writes nothing.
 pub(super) struct Done {
     pub(super) turn: u64,
@@ -130,16 +142,16 @@ impl Engine {
     /// Returns the shards that may have turns for the next commit.
     pub(super) fn committable(&self) -> ShardSet {
         if self.omits(Safeguard::CommitsApart) {
-            return self.pending_shards;
+            return self.unsent.shards;
         }
-        self.flights.free(self.pending_shards)
+        self.flights.free(self.unsent.shards)
     }
 
     /// Returns whether the pending turns of those shards have at least this length.
     pub(super) fn can_commit(&self, bytes: usize) -> bool {
         let (open, mut sum) = (self.committable(), 0);
-        self.pending_bytes >= bytes
-            && self.pending.iter().filter(|it| open.contains(it.shard)).any(|done| {
+        self.unsent.bytes >= bytes
+            && self.unsent.pending.iter().filter(|it| open.contains(it.shard)).any(|done| {
                 sum += done.bytes();
                 sum >= bytes
             })
@@ -150,7 +162,7 @@ impl Engine {
         let mut open = self.committable();
         let most = if open.is_empty() { 0 } else { self.unlocked_len() };
         let (mut choice, mut bytes) = (Choice::default(), 0);
-        for done in self.pending.iter().take(most) {
+        for done in self.unsent.pending.iter().take(most) {
             if !open.contains(done.shard) {
                 continue;
             }
@@ -161,7 +173,7 @@ impl Engine {
             if bytes >= BATCH_BYTES || choice.len >= self.flights.turns_max {
                 break;
             }
-            if bytes >= SPREAD_BYTES && self.overlap == Overlap::Commits {
+            if bytes >= SPREAD_BYTES && self.flights.overlap == Overlap::Commits {
                 open = choice.shards;
             }
         }
@@ -171,14 +183,14 @@ impl Engine {
     pub(super) fn take_batch(&mut self, choice: Choice) -> Vec<Done> {
         let (mut batch, mut passed) = (Vec::with_capacity(choice.len), Vec::new());
         while batch.len() < choice.len
-            && let Some(done) = self.pending.pop_front()
+            && let Some(done) = self.unsent.pending.pop_front()
         {
             if choice.shards.contains(done.shard) { batch.push(done) } else { passed.push(done) }
         }
-        passed.into_iter().rev().for_each(|done| self.pending.push_front(done));
+        passed.into_iter().rev().for_each(|done| self.unsent.pending.push_front(done));
         if !batch.is_empty() {
-            self.pending_bytes -= batch.iter().map(Done::bytes).sum::<usize>();
-            self.pending_shards = self.pending.iter().map(|it| it.shard).collect();
+            self.unsent.bytes -= batch.iter().map(Done::bytes).sum::<usize>();
+            self.unsent.shards = self.unsent.pending.iter().map(|it| it.shard).collect();
         }
         batch
     }
@@ -186,14 +198,14 @@ impl Engine {
     /// Lets turns wait for the next read. They write nothing, and have seen only committed rows.
     pub(super) fn add_checks(&mut self, turns: impl IntoIterator<Item = Done>) {
         for done in turns {
-            self.pending_bytes += done.bytes();
-            self.checks.push(done);
+            self.unsent.bytes += done.bytes();
+            self.unsent.checks.push(done);
         }
     }
 
     /// Takes the reads whose actors have no uncommitted turn left out of the next commit.
     pub(super) fn free_reads(&mut self) {
-        if self.overlap == Overlap::None {
+        if self.flights.overlap == Overlap::None {
             return;
         }
         let is_free = |done: &&Done| {
@@ -202,7 +214,8 @@ impl Engine {
                 && !done.writes()
                 && actors.get(done.job.key()).is_some_and(|it| it.uncommitted == 0)
         };
-        let free: BTreeSet<_> = self.pending.iter().filter(is_free).map(|it| it.turn).collect();
+        let free: BTreeSet<_> =
+            self.unsent.pending.iter().filter(is_free).map(|it| it.turn).collect();
         if !free.is_empty() {
             let reads = self.take_pending(|it| free.contains(&it.turn));
             self.add_checks(reads);
@@ -210,8 +223,8 @@ impl Engine {
     }
 
     pub(super) fn take_checks(&mut self, leaves: impl Fn(&Done) -> bool) -> Vec<Done> {
-        let left: Vec<_> = self.checks.extract_if(.., |it| leaves(it)).collect();
-        self.pending_bytes -= left.iter().map(Done::bytes).sum::<usize>();
+        let left: Vec<_> = self.unsent.checks.extract_if(.., |it| leaves(it)).collect();
+        self.unsent.bytes -= left.iter().map(Done::bytes).sum::<usize>();
         left
     }
 
@@ -224,10 +237,10 @@ impl Engine {
 
     /// Takes the pending turns for which `leaves` is true.
     pub(super) fn take_pending(&mut self, leaves: impl Fn(&Done) -> bool) -> VecDeque<Done> {
-        let (left, kept): (VecDeque<_>, _) = self.pending.drain(..).partition(leaves);
-        self.pending = kept;
-        self.pending_shards = self.pending.iter().map(|it| it.shard).collect();
-        self.pending_bytes -= left.iter().map(Done::bytes).sum::<usize>();
+        let (left, kept): (VecDeque<_>, _) = self.unsent.pending.drain(..).partition(leaves);
+        self.unsent.pending = kept;
+        self.unsent.shards = self.unsent.pending.iter().map(|it| it.shard).collect();
+        self.unsent.bytes -= left.iter().map(Done::bytes).sum::<usize>();
         left
     }
 

@@ -37,7 +37,7 @@ impl Engine {
                 shards.into_iter().for_each(|claimed| self.claimed(claimed, *stamp));
             }
             (Call::Read(read, _), Ok(Reply::Read(snapshot))) => {
-                self.has_queues = false;
+                self.reads.has_queues = false;
                 let heads = heads_of(read, snapshot);
                 if flight.is_main() {
                     // One more read before the commit skips the keys that have filled this one.
@@ -47,7 +47,7 @@ impl Engine {
                 self.was_read(read, flight, heads);
             }
             (Call::Read(read, _), Ok(Reply::Heads(heads))) => {
-                self.has_queues = true;
+                self.reads.has_queues = true;
                 self.was_read(read, flight, heads);
             }
             (Call::Commit(commit), Ok(Reply::Done)) => self.committed(commit, flight.batch),
@@ -186,7 +186,7 @@ impl Engine {
             if *kind != self.profile.kind || !shard.is_open() {
                 hints.extend((mail.due == 0).then_some((*kind, number)));
             } else if mail.due <= self.now.wall {
-                self.wants_mail.insert(number);
+                self.reads.wants_mail.insert(number);
             } else {
                 shard.next_due = Some(shard.next_due.map_or(mail.due, |it| it.min(mail.due)));
                 self.timed.insert(number);
@@ -215,9 +215,9 @@ impl Engine {
         }
         if let Job::Mail(it) = &done.job
             && it.mail.due == 0
-            && self.told > 0
+            && self.order.told > 0
         {
-            self.taken.insert((done.tenure, it.mail.id), ());
+            self.order.taken.insert((done.tenure, it.mail.id), ());
         }
         let key = done.job.key().clone();
         let actor = self.activate(&key);
@@ -249,9 +249,9 @@ impl Engine {
     /// Returns the turns of a commit that had no effect to the front of the pending ones.
     fn put_back(&mut self, batch: Vec<Done>) {
         for done in self.keep_current(batch).into_iter().rev() {
-            self.pending_bytes += done.bytes();
-            self.pending_shards.insert(done.shard);
-            self.pending.push_front(done);
+            self.unsent.bytes += done.bytes();
+            self.unsent.shards.insert(done.shard);
+            self.unsent.pending.push_front(done);
         }
     }
 
@@ -336,12 +336,12 @@ impl Engine {
 
     /// Drops mail from the memory, without a read before the next poll.
     fn lose_mail(&mut self, done: Done, why: &str) {
-        let wants_mail = self.wants_mail;
+        let wants_mail = self.reads.wants_mail;
         if let Some(mut mail) = done.failure {
             (mail.error, mail.due) = (Some(why.into()), self.now.wall);
             self.note(Note::Failed(*mail));
         }
         self.settle(done.job, Outcome::Later(String::new()));
-        self.wants_mail = wants_mail;
+        self.reads.wants_mail = wants_mail;
     }
 }

@@ -16,7 +16,7 @@ impl Engine {
         let promises = self
             .running_jobs()
             .map(|(turn, began, letter)| (turn, self.was_last_attempt(turn, &letter.mail, began)));
-        self.last_attempts = promises.collect();
+        self.turns.last_attempts = promises.collect();
         if options.rate != self.profile.options.rate {
             self.rate = options.rate.map(|it| Rate::new(it, self.now.instant));
         }
@@ -36,7 +36,7 @@ impl Engine {
                     |job| matches!(job, Job::Mail(_)),
                     &Outcome::Later(String::new()),
                 ),
-                (true, false) => self.wants_mail.insert(number),
+                (true, false) => self.reads.wants_mail.insert(number),
                 _ => {}
             }
         }

@@ -147,13 +147,13 @@ impl Engine {
             None => {
                 let (id, sent) = (self.id_of(&done), self.now.wall);
                 // An id that has expired can be used again.
-                self.taken.remove(&(done.tenure, id));
+                self.order.taken.remove(&(done.tenure, id));
                 let mail = Mail { id, sent, ..Mail::plain(key.clone(), message.clone()) };
                 done.effects.mail.push(Posted { kind: self.profile.kind, mail });
-                self.told += 1;
+                self.order.told += 1;
                 let version = self.shards[usize::from(done.shard)].version;
                 let position =
-                    Position { version, number: self.told, id, token: asked.request.token };
+                    Position { version, number: self.order.told, id, token: asked.request.token };
                 done.answer(position.to_json());
             }
         }
@@ -218,15 +218,15 @@ impl Engine {
         if self.omits(safeguard) {
             self.answer_early(&mut done);
         }
-        if self.overlap != Overlap::None
+        if self.flights.overlap != Overlap::None
             && !done.writes()
             && (saw_committed || self.omits(Safeguard::ReadFollowsWrites))
         {
             return self.add_checks([done]);
         }
-        self.pending_shards.insert(done.shard);
-        self.pending_bytes += done.bytes();
-        self.pending.push_back(done);
+        self.unsent.shards.insert(done.shard);
+        self.unsent.bytes += done.bytes();
+        self.unsent.pending.push_back(done);
     }
 
     /// Plants the bug of an answer that does not wait for the store.

@@ -61,7 +61,11 @@ impl Engine {
     /// Returns the next step of a deletion whose actor has no pending turn, and moves that deletion to the front.
     pub(super) fn plan_erasure(&mut self) -> Option<Flight> {
         let is_ready = |it: &Erasure| {
-            self.pending.iter().chain(&self.checks).all(|done| done.job.key() != it.job.key())
+            self.unsent
+                .pending
+                .iter()
+                .chain(&self.unsent.checks)
+                .all(|done| done.job.key() != it.job.key())
         };
         let first =
             self.erasures.iter().position(is_ready).filter(|_| self.flights.outage.is_none())?;
@@ -130,8 +134,8 @@ impl Engine {
             }
         }
         self.drop_letters(&key);
-        self.wants_mail.insert(shard_of(&key));
-        self.wants_lookup.insert(shard_of(&key));
+        self.reads.wants_mail.insert(shard_of(&key));
+        self.order.wants_lookup.insert(shard_of(&key));
         self.settle(job, outcome);
         self.advance(&key);
     }

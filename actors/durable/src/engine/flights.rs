@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::batch::{BATCH_TURNS_MAX, Done};
 use super::shard_set::ShardSet;
 use crate::store::queues::{Erase, Erased, Heads, NewError, Share};
-use crate::store::{Claimed, Commit, Read, Snapshot};
+use crate::store::{Claimed, Commit, Overlap, Read, Snapshot};
 
 /// A call of the store.
 #[derive(Clone)]
@@ -57,6 +57,8 @@ pub(super) struct Flights {
     /// The calls, in the order in which they were planned or have failed.
     pub(super) all: Vec<Flight>,
     last_id: u64,
+    /// The calls that the store allows together.
+    pub(super) overlap: Overlap,
     /// The reason why the last call has failed.
     pub(super) outage: Option<String>,
     pub(super) failures: u32,

@@ -20,7 +20,7 @@ impl Engine {
     pub(super) fn locked(&mut self, keys: &[Arc<str>]) {
         self.flights.locked_until = Some(self.now.instant + RETRY_INTERVAL);
         for key in keys {
-            let waits = self.pending.iter().any(|it| it.needs_rows() && it.job.key() == key);
+            let waits = self.unsent.pending.iter().any(|it| it.needs_rows() && it.job.key() == key);
             if let Some(actor) = self.actor(key).filter(|it| waits && !it.is_locked) {
                 actor.is_locked = true;
                 self.drop_letters(key);
@@ -33,11 +33,11 @@ impl Engine {
     /// Moves the pending turns that wait for a lock to the back, and returns the number of the others.
     pub(super) fn unlocked_len(&mut self) -> usize {
         if self.flights.locked_until.is_none_or(|it| it <= self.now.instant) {
-            return self.pending.len();
+            return self.unsent.pending.len();
         }
         let waits = |done: &Done| done.is_locked(&self.shards[usize::from(done.shard)]);
-        self.pending.make_contiguous().sort_by_key(waits);
-        self.pending.partition_point(|it| !waits(it))
+        self.unsent.pending.make_contiguous().sort_by_key(waits);
+        self.unsent.pending.partition_point(|it| !waits(it))
     }
 }
 

@@ -8,11 +8,27 @@
 
 use std::collections::BTreeSet;
 use std::mem::take;
+use std::sync::Arc;
 
 use super::Engine;
 use super::actor::Job;
+use super::shard_set::ShardSet;
+use crate::recent::Recent;
 use crate::request::Outcome;
 use crate::store::{Lookup, StoreError, shard_of};
+
+/// A holder's knowledge of the tells that asks may follow.
+#[derive(Default)]
+pub(super) struct Order {
+    /// The shards in which an ask was deferred since the last lookup began.
+    pub(super) wants_lookup: ShardSet,
+    /// The keys and ids of the mail in the lookup that is in progress.
+    sought: Vec<(Arc<str>, i64)>,
+    /// The tenures and ids of the mail whose turn this holder has committed. It spares most lookups.
+    pub(super) taken: Recent<(u64, i64), ()>,
+    /// The number of tells that this holder has stored.
+    pub(super) told: u64,
+}
 
 impl Engine {
     /// Returns the lookup that the shell must make now, if there is one.
@@ -20,16 +36,16 @@ impl Engine {
         // The call in progress mostly brings the mail, or commits its turn.
         let waits = !take(&mut self.flights.has_returned)
             && self.flights.main().any(|it| it.sent_at.is_some());
-        if waits || !self.sought.is_empty() {
+        if waits || !self.order.sought.is_empty() {
             return None;
         }
-        for number in self.wants_lookup.iter() {
+        for number in self.order.wants_lookup.iter() {
             let shard = &mut self.shards[usize::from(number)];
             // Before the claim, the former holder could still take mail that a lookup has found.
             if shard.held.is_none() {
                 continue;
             }
-            self.wants_lookup.remove(number);
+            self.order.wants_lookup.remove(number);
             for (key, actor) in &mut shard.actors {
                 let unsought = actor.deferred.iter_mut().filter_map(|job| match job {
                     Job::Request(asked) => asked.unsought.take(),
@@ -37,21 +53,21 @@ impl Engine {
                 });
                 let unknown =
                     unsought.collect::<Vec<_>>().into_iter().filter(|id| !actor.has_mail(*id));
-                self.sought.extend(unknown.map(|id| (key.clone(), id)));
+                self.order.sought.extend(unknown.map(|id| (key.clone(), id)));
             }
         }
-        (!self.sought.is_empty()).then(|| Lookup {
+        (!self.order.sought.is_empty()).then(|| Lookup {
             kind: self.profile.kind,
-            shards: self.sought.iter().map(|(key, _)| shard_of(key)).collect(),
-            keys: self.sought.iter().map(|(key, _)| key.clone()).collect(),
-            ids: self.sought.iter().map(|(_, id)| *id).collect(),
+            shards: self.order.sought.iter().map(|(key, _)| shard_of(key)).collect(),
+            keys: self.order.sought.iter().map(|(key, _)| key.clone()).collect(),
+            ids: self.order.sought.iter().map(|(_, id)| *id).collect(),
         })
     }
 
     /// Takes the result of the lookup: the ids of the mail that still waits.
     pub(crate) fn looked_up(&mut self, result: Result<Vec<i64>, StoreError>) {
         let result = result.map(BTreeSet::from_iter);
-        for (key, id) in take(&mut self.sought) {
+        for (key, id) in take(&mut self.order.sought) {
             let Some(actor) = self.actor(&key) else { continue };
             match &result {
                 Ok(waiting) if waiting.contains(&id) => continue,

@@ -30,7 +30,7 @@ const DISTANT: Duration = Duration::from_millis(1);
 impl Engine {
     /// Sets the calls that the store allows together.
     pub(crate) fn set_overlap(&mut self, overlap: Overlap) {
-        self.overlap = overlap;
+        self.flights.overlap = overlap;
     }
 
     /// Returns a call that the shell must make now, with its id.
@@ -70,7 +70,7 @@ impl Engine {
 
     /// Returns a call that can run beside those in progress.
     fn plan_beside(&mut self) -> Option<Flight> {
-        if self.overlap == Overlap::None
+        if self.flights.overlap == Overlap::None
             || self.flights.outage.is_some()
             || !self.erasures.is_empty()
             || self.unclaimed().next().is_some()
@@ -87,7 +87,7 @@ impl Engine {
     }
 
     fn allows_further_commit(&self) -> bool {
-        self.overlap == Overlap::Commits
+        self.flights.overlap == Overlap::Commits
             && self.flights.main().all(Flight::is_commit)
             && self.flights.main().count() < MAIN_CALLS_MAX
             && self.flights.turns_max == BATCH_TURNS_MAX
@@ -99,7 +99,7 @@ impl Engine {
     /// Returns whether a further commit pays now. If it does so later, the engine wakes then.
     fn is_further_commit_due(&mut self) -> bool {
         let has_turns = !self.committable().is_empty();
-        if !has_turns && self.readable(self.wants_mail).is_empty() {
+        if !has_turns && self.readable(self.reads.wants_mail).is_empty() {
             return false;
         }
         let wait = match self.flights.quickest {
@@ -150,7 +150,7 @@ impl Engine {
 
     fn reservation(&self) -> Option<Call> {
         let rate = self.rate.as_ref().filter(|_| {
-            self.ready.with_mail() > 0 && self.has_free_turn() && !self.isolation.is_closed()
+            self.turns.ready.with_mail() > 0 && self.has_free_turn() && !self.isolation.is_closed()
         })?;
         let starts = rate.wanted(self.letters.count, self.now.instant)?;
         Some(Call::Reserve { starts, interval: rate.interval })

@@ -1,6 +1,6 @@
 //! The read of states, receipts and mail, which also checks the stamps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::sync::Arc;
 
@@ -30,15 +30,27 @@ const ACTOR_MAIL_BYTES: usize = 64 << 10;
 /// The number of actors that wait for a free turn from which no further mail is read.
 const READY_MAX: usize = 1024;
 
+/// The rows that the next reads must bring.
+#[derive(Default)]
+pub(super) struct Reads {
+    pub(super) wants_mail: ShardSet,
+    /// True if the holder must learn of pauses, even if it has no room for mail.
+    pub(super) wants_pauses: bool,
+    /// The actors that need their state or a receipt.
+    pub(super) unread: VecDeque<Arc<str>>,
+    /// True if the last read has come from the store's own queues.
+    pub(super) has_queues: bool,
+}
+
 impl Engine {
     /// Returns the next read, if anything needs one.
     pub(super) fn plan_read(&mut self) -> Option<Flight> {
         let mut read = self.empty_read();
         let only_pauses = self.wants_only_pauses();
         // A read beside a commit misses the pauses in that one's shards.
-        self.wants_pauses &= self.flights.main().next().is_some();
+        self.reads.wants_pauses &= self.flights.main().next().is_some();
         let wanted = match self.has_room() {
-            true => self.wants_mail,
+            true => self.reads.wants_mail,
             false if only_pauses => ShardSet::ALL,
             false => ShardSet::default(),
         };
@@ -53,7 +65,7 @@ impl Engine {
             }
             // A claim is always followed by a read.
             if takes_mail && !only_pauses || shard.held.is_none() {
-                self.wants_mail.remove(number);
+                self.reads.wants_mail.remove(number);
             }
         }
         let stamps = read.mail.iter().copied().collect();
@@ -80,11 +92,11 @@ impl Engine {
     }
 
     pub(super) fn wants_only_pauses(&self) -> bool {
-        self.wants_pauses && !self.has_room()
+        self.reads.wants_pauses && !self.has_room()
     }
 
     fn has_room(&self) -> bool {
-        !self.letters.is_full() && self.ready.with_mail() < READY_MAX
+        !self.letters.is_full() && self.turns.ready.with_mail() < READY_MAX
     }
 
     fn empty_read(&self) -> Read {
@@ -100,7 +112,7 @@ impl Engine {
             batch.iter().for_each(|done| stamps.insert(done.shard));
             let rows = |read: &Read| read.states.len() + read.receipts.len();
             while rows(&read) < ROWS
-                && let Some(key) = self.unread.pop_front()
+                && let Some(key) = self.reads.unread.pop_front()
             {
                 let Some(actor) = self.actor(&key).filter(|it| it.is_unread) else { continue };
                 actor.is_unread = false;
@@ -186,7 +198,7 @@ impl Engine {
         }
         for number in more {
             if !self.shards[usize::from(number)].defers_mail() {
-                self.wants_mail.insert(number);
+                self.reads.wants_mail.insert(number);
             }
         }
         self.drop_paused(&paused.into_iter().collect());
@@ -229,7 +241,7 @@ impl Engine {
         mail.retain(|it| self.shards[usize::from(number)].takes_mail_of(&it.mail.key));
         // The store still has the reminders that a pending turn forgets.
         if mail.iter().any(|it| it.mail.name.is_some()) && !self.omits(Safeguard::DropsForgotten) {
-            let pending = self.pending.iter().filter(|it| it.shard == number);
+            let pending = self.unsent.pending.iter().filter(|it| it.shard == number);
             for done in pending.filter(|it| !it.effects.forgotten.is_empty()) {
                 mail.retain(|it| it.mail.key != *done.job.key() || !done.effects.forgets(&it.mail));
             }

@@ -25,7 +25,7 @@ impl Engine {
     /// Takes a request. Unless its turn has begun by `until`, its caller then learns that it is not handled.
     pub(crate) fn request(&mut self, mut request: Request, until: Instant, caller: Caller) {
         let tenure = self.shards[usize::from(shard_of(&request.key))].tenure;
-        request.after = request.after.filter(|id| self.taken.get(&(tenure, *id)).is_none());
+        request.after = request.after.filter(|id| self.order.taken.get(&(tenure, *id)).is_none());
         if let Some(why) = self.refusal(&request) {
             return self.outputs.push(Output::Answer(caller, Outcome::Later(why.into())));
         }
@@ -41,9 +41,9 @@ impl Engine {
         let unsought = request.after;
         if unsought.is_some() {
             let number = shard_of(&key);
-            self.wants_lookup.insert(number);
+            self.order.wants_lookup.insert(number);
             if self.shards[usize::from(number)].defers_mail() {
-                self.wants_mail.insert(number);
+                self.reads.wants_mail.insert(number);
             }
         }
         self.activate(&key).push(Job::Request(Asked {

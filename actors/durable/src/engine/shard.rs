@@ -45,6 +45,15 @@ pub(super) struct Shard {
     pub(super) next_due: Option<i64>,
 }
 
+/// The shards that must not be claimed before the cluster has confirmed their grants.
+#[derive(Default)]
+pub(super) struct Doubts {
+    /// A bit for each such shard.
+    shards: u64,
+    /// The bits of the shards for which no check has begun.
+    unchecked: u64,
+}
+
 impl Shard {
     /// Returns whether the shard takes new work.
     pub(super) fn is_open(&self) -> bool {
@@ -76,7 +85,7 @@ impl Engine {
         shard.is_draining = false;
         shard.claims_at = shard.held.is_none().then_some(self.now.instant);
         self.timed.insert(number);
-        self.doubted &= !(1 << number);
+        self.doubts.shards &= !(1 << number);
     }
 
     /// Starts no further stored mail in a shard until its next grant. Requests go on.
@@ -128,8 +137,8 @@ impl Engine {
 
     /// Notes that a shard may have new mail.
     pub(crate) fn hint(&mut self, number: u8) {
-        self.polls_idly = false;
-        self.wants_mail.insert(number);
+        self.polls.is_idle = false;
+        self.reads.wants_mail.insert(number);
     }
 
     /// Ends the waiting jobs of a shard for which `leaves` is true.
@@ -197,20 +206,20 @@ impl Engine {
     pub(super) fn doubt(&mut self, number: u8) {
         let checks = self.profile.shares_shards && !self.omits(Safeguard::ChecksGrant);
         if checks && self.shards[usize::from(number)].is_open() {
-            self.doubted |= 1 << number;
-            self.unchecked |= 1 << number;
+            self.doubts.shards |= 1 << number;
+            self.doubts.unchecked |= 1 << number;
         }
     }
 
     /// Returns whether the shell must ask the cluster for this node's grants. No other check may be in progress.
     pub(crate) fn next_check(&mut self) -> bool {
-        take(&mut self.unchecked) != 0
+        take(&mut self.doubts.unchecked) != 0
     }
 
     /// Takes the result of a check. It is too old for a shard that was lost after the check began.
     pub(crate) fn checked(&mut self, granted: &[u8]) {
         let granted = granted.iter().fold(0_u64, |all, number| all | 1 << number);
-        self.doubted &= !granted | self.unchecked;
+        self.doubts.shards &= !granted | self.doubts.unchecked;
     }
 
     /// Returns the shards whose time for a claim has come.
@@ -218,7 +227,7 @@ impl Engine {
         let is_due = |it: &u8| {
             self.shards[usize::from(*it)].claims_at.is_some_and(|at| at <= self.now.instant)
         };
-        self.timed.iter().filter(is_due).filter(|it| self.doubted & (1 << it) == 0)
+        self.timed.iter().filter(is_due).filter(|it| self.doubts.shards & (1 << it) == 0)
     }
 
     pub(super) fn claimed(
@@ -231,7 +240,7 @@ impl Engine {
         if shard.is_open() {
             shard.held = Some(Fence { shard: number, stamp, version, events });
             (shard.claims_at, shard.claim) = (None, stamp);
-            self.wants_mail.insert(number);
+            self.reads.wants_mail.insert(number);
             shard.claimed_at = self.now.wall;
             for key in shard.actors.keys().cloned().collect::<Vec<_>>() {
                 self.advance(&key);

@@ -111,7 +111,8 @@ impl Engine {
     pub(super) fn needs_mark(&self, mail: &Mail) -> bool {
         let shard = &self.shards[usize::from(shard_of(&mail.key))];
         let is_first = || self.suspects.cleared.get(&(shard.tenure, mail.key.clone())).is_none();
-        self.has_queues && (unfinished(mail) > 0 || mail.time() < shard.claimed_at && is_first())
+        self.reads.has_queues
+            && (unfinished(mail) > 0 || mail.time() < shard.claimed_at && is_first())
     }
 
     /// Begins to mark a letter. Returns `false` if it must wait for room.

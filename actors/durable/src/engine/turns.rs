@@ -1,6 +1,6 @@
 //! The start of turns. Asks and mail take turns, for each actor and for the kind.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::Engine;
@@ -27,6 +27,18 @@ const URGENT: usize = 0;
 
 /// The list of the actors with other mail.
 const MAIL: usize = 1;
+
+/// The turns that can start, and the counts of the running ones.
+#[derive(Default)]
+pub(super) struct Turns {
+    pub(super) ready: Ready,
+    running: usize,
+    /// The length of the state of each pure turn that runs on a large one, and the sum of those.
+    large: BTreeMap<u64, usize>,
+    large_bytes: usize,
+    /// For each job that ran at the last change of the options, whether it began as a last attempt.
+    pub(super) last_attempts: BTreeMap<u64, bool>,
+}
 
 /// The actors whose next turn can start.
 #[derive(Default)]
@@ -79,10 +91,11 @@ impl Engine {
     /// Returns the next turn that can start.
     pub(crate) fn next_turn(&mut self) -> Option<Start> {
         while self.has_free_turn() {
-            let has_mail = self.ready.with_mail() > 0 && self.allows_mail();
-            let is_next = self.ready.last == URGENT || self.ready.lists[URGENT].is_empty();
+            let has_mail = self.turns.ready.with_mail() > 0 && self.allows_mail();
+            let is_next =
+                self.turns.ready.last == URGENT || self.turns.ready.lists[URGENT].is_empty();
             let list = if has_mail && is_next { MAIL } else { URGENT };
-            let key = self.ready.lists[list].pop_front()?;
+            let key = self.turns.ready.lists[list].pop_front()?;
             let Some(actor) = self.actor(&key) else { continue };
             actor.is_ready[list] = false;
             let Some(job) = self.next_job(&key) else { continue };
@@ -91,15 +104,15 @@ impl Engine {
                 self.advance(&key);
                 continue;
             }
-            self.ready.last = list;
+            self.turns.ready.last = list;
             return Some(self.start(job));
         }
         None
     }
 
     pub(super) fn has_free_turn(&self) -> bool {
-        self.running < self.profile.options.concurrency
-            && self.pending_bytes + self.running_bytes < PENDING_BYTES_MAX
+        self.turns.running < self.profile.options.concurrency
+            && self.unsent.bytes + self.turns.large_bytes < PENDING_BYTES_MAX
             && self.flights.outage.is_none()
     }
 
@@ -110,7 +123,7 @@ impl Engine {
             self.suspects.retry(now);
             return false;
         }
-        self.running + self.suspects.starting.len() < self.profile.options.concurrency
+        self.turns.running + self.suspects.starting.len() < self.profile.options.concurrency
             && self.rate.as_mut().is_none_or(|it| it.allows(now))
     }
 
@@ -197,10 +210,10 @@ impl Engine {
             now,
             is_pure,
         });
-        self.running += 1;
+        self.turns.running += 1;
         if let Some(bytes) = start.large_bytes().filter(|_| is_pure) {
-            self.large_turns.insert(turn, bytes);
-            self.running_bytes += bytes;
+            self.turns.large.insert(turn, bytes);
+            self.turns.large_bytes += bytes;
         }
         if let Some(letter) = job.letter() {
             self.suspects.starting.remove(&letter.place());
@@ -217,8 +230,8 @@ impl Engine {
 
     /// Counts the end of a handler.
     pub(super) fn stopped(&mut self, turn: u64) {
-        self.running -= 1;
-        self.running_bytes -= self.large_turns.remove(&turn).unwrap_or_default();
+        self.turns.running -= 1;
+        self.turns.large_bytes -= self.turns.large.remove(&turn).unwrap_or_default();
     }
 
     /// Takes the next steps of an actor that need no handler, and lists it for the one that it waits for.
@@ -242,7 +255,7 @@ impl Engine {
             && (actor.lacks_state() || actor.unread_ids().next().is_some())
         {
             actor.is_unread = true;
-            self.unread.push_back(key.clone());
+            self.reads.unread.push_back(key.clone());
         }
         if is_held && is_free(actor, runs_ahead) {
             let mark = actor.letters().next().map(|it| self.suspects.is_written(it));
@@ -258,7 +271,7 @@ impl Engine {
     fn list(&mut self, key: &Arc<str>, list: usize) {
         if let Some(actor) = self.actor(key).filter(|it| !it.is_ready[list]) {
             actor.is_ready[list] = true;
-            self.ready.lists[list].push_back(key.clone());
+            self.turns.ready.lists[list].push_back(key.clone());
         }
     }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Call, Engine, Now, POLL_INTERVAL, Profile};
+use super::POLL_INTERVAL;
+use crate::engine::{Call, Engine, Now, Profile};
 use crate::isolation::Isolation;
 use crate::options::Options;
 use crate::store::Read;
