@@ -22,6 +22,7 @@ use crate::limits;
 use crate::probe::{Safeguard, Step};
 use crate::request::{ACTOR_IS_FULL, Caller, NODE_IS_FULL, Outcome, Request, Scope, margin};
 use crate::shared::Shared;
+use crate::store::plain::lacks_queues;
 use crate::store::shard_of;
 use crate::trace;
 
@@ -111,7 +112,7 @@ impl Client {
         scope: Scope,
         within: Duration,
     ) -> Result<u64, DurableError> {
-        self.shared.queues().map_err(|why| Unavailable(why.to_string()))?;
+        self.shared.store.queues().ok_or_else(|| Unavailable(lacks_queues().to_string()))?;
         let draft = Draft { key, id: None, message: Ok(scope.message()), is_tell: false };
         let request = self.request(draft).map_err(Invalid)?;
         match self.retry(&request, within.min(FAR_OFF)).await {

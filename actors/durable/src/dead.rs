@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::json::unmarked;
-use crate::limits::{duration, millis};
+use crate::limits::duration;
 use crate::shared::Shared;
 use crate::store::{Listing, Place, StoreError, Stored, Waiting, Which, shards};
 use crate::trace::untraced;
@@ -67,10 +67,7 @@ impl<A: Durable> Actors<A> {
 
 impl Shared {
     pub(crate) fn retry<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
-        match self.store.queues() {
-            Some(queues) => queues.retry_in_place(kind, which),
-            None => self.store.retry(kind, which, millis(self.system.clock().now())),
-        }
+        self.queues().retry_in_place(kind, which)
     }
 
     pub(crate) async fn dead(

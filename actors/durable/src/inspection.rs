@@ -115,7 +115,7 @@ impl Shared {
         kind: &'static str,
         key: &str,
     ) -> Result<Inspection, StoreError> {
-        let queues = self.queues()?;
+        let queues = self.queues();
         let states = vec![limits::name("key", key).map_err(StoreError::Rejected)?];
         let state = self.store.read(&Read { kind, states, ..Read::default() }).await?.states.pop();
         let rows = queues.mail_of(kind, key, MAIL_MAX + 1).await?;

@@ -51,7 +51,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns the error of the store.
     pub async fn paused(&self, after: Option<&str>) -> Result<Vec<Arc<str>>, StoreError> {
-        self.client.shared.queues()?.paused(A::KIND, after, PAGE).await
+        self.client.shared.queues().paused(A::KIND, after, PAGE).await
     }
 
     fn hint(&self, keys: Keys<'_>) {
@@ -74,7 +74,7 @@ impl Shared {
             );
             return Err(StoreError::Unavailable(why));
         }
-        self.queues()
+        Ok(self.queues())
     }
 }
 

@@ -15,12 +15,14 @@ use crate::home::Cluster;
 use crate::inbox::Inbox;
 use crate::isolation::Isolation;
 use crate::probe::Probe;
+use crate::store::plain::PlainQueues;
 use crate::store::queues::Queues;
-use crate::store::{SHARDS, Store, StoreError};
+use crate::store::{SHARDS, Store};
 
 pub(crate) struct Shared {
     pub(crate) system: System,
     pub(crate) store: Arc<dyn Store>,
+    plain: PlainQueues,
     pub(crate) cluster: Option<Arc<dyn Cluster>>,
     pub(crate) probe: Option<Arc<dyn Probe>>,
     pub(crate) feeds: Arc<Feeds>,
@@ -45,6 +47,7 @@ impl Shared {
         let source = Source::new(system.clone(), store.clone(), cluster.clone().map(|it| it as _));
         Self {
             feeds: Feeds::new(source).into(),
+            plain: PlainQueues { store: store.clone(), system: system.clone() },
             system,
             store,
             cluster,
@@ -94,9 +97,9 @@ impl Shared {
         }
     }
 
-    pub(crate) fn queues(&self) -> Result<&dyn Queues, StoreError> {
-        let why = "this call needs `MemoryStore`, or a `SqlStore` whose migration has finished";
-        self.store.queues().ok_or_else(|| StoreError::Unavailable(why.into()))
+    /// Returns the store's own queues, or the adapter while it has none.
+    pub(crate) fn queues(&self) -> &dyn Queues {
+        self.store.queues().unwrap_or(&self.plain)
     }
 
     pub(crate) fn hint(&self, kind: &'static str, shard: u8) {

@@ -12,10 +12,12 @@ mod commit;
 mod key_events;
 mod lookup;
 mod memory;
+pub(crate) mod plain;
 pub(crate) mod queues;
 mod read;
 
 use std::fmt;
+use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -41,6 +43,9 @@ pub const LIST_BYTES: usize = 16 << 20;
 
 /// The outcome of a call of a [`Store`].
 pub type Stored<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
+
+/// The result of [`Store::queues`], which a program can only pass on. Its methods can change in any release.
+pub type QueuesRef<'a> = &'a dyn queues::Queues;
 
 /// A database for durable actors. Each call takes effect at one instant, or not at all.
 ///
@@ -118,6 +123,18 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
         Overlap::None
     }
 
+    /// Returns the queues by which Umbel's own stores keep the mail of each key apart. The default is `None`.
+    ///
+    /// Without them, a kind has no `in_order`, `rate`, pauses or purges, and the backlog of one key can delay others. A
+    /// store that wraps another one keeps all of these by returning `self.inner.queues()`. The result can change, for
+    /// example after a migration, so do not cache it.
+    ///
+    /// Holders then read and purge through the inner store directly. So return `None` if your wrapper changes kinds,
+    /// keys or values. All commits still pass the wrapper, and that of a tell without a holder has no shards.
+    fn queues(&self) -> Option<QueuesRef<'_>> {
+        None
+    }
+
     /// Returns the ids in a lookup that belong to mail whose `due` is 0.
     #[doc(hidden)]
     fn waiting<'a>(&'a self, lookup: &'a Lookup) -> Stored<'a, Vec<i64>> {
@@ -128,12 +145,6 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     #[doc(hidden)]
     fn key_events<'a>(&'a self, read: &'a KeyRead) -> Stored<'a, KeyEvents> {
         Box::pin(read.by_pages(self))
-    }
-
-    /// Returns the calls for the mail of single keys, if the store has them now.
-    #[doc(hidden)]
-    fn queues(&self) -> Option<&dyn queues::Queues> {
-        None
     }
 
     /// Takes the tracer of the system, for the mail that a program inserts through the store.
@@ -207,4 +218,8 @@ pub enum StoreError {
         "the database has returned a malformed result ({0}): undo edits of its tables and functions, or upgrade Umbel"
     )]
     Malformed(String),
+}
+
+fn done<'a, T: Send + 'a>(value: T) -> Stored<'a, T> {
+    Box::pin(ready(Ok(value)))
 }

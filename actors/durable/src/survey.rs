@@ -77,7 +77,7 @@ async fn pauses(
     shared: &Shared,
     backlogs: &[Backlog],
 ) -> Result<Vec<(String, Arc<str>)>, StoreError> {
-    let Some(queues) = shared.store.queues() else { return Ok(Vec::new()) };
+    let queues = shared.queues();
     let mut kinds: BTreeSet<&str> = shared.kinds().into_iter().collect();
     kinds.extend(backlogs.iter().map(|it| it.kind.as_str()));
     let mut pauses = Vec::new();

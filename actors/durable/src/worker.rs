@@ -78,7 +78,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     let profile = Profile { kind, is_pure, shares_shards, options, probe: shared.probe.clone() };
     let releases = Releases::new(&profile);
     let mut engine = Engine::new(profile, shared.isolation.clone(), now(shared), shared.random());
-    engine.set_polls_from(shared.store.queues().and_then(|it| it.join_polls()));
+    engine.set_polls_from(shared.queues().join_polls());
     let reporter = Reporter::new(shared.health.clone(), kind);
     let mut worker = Worker {
         announcer: Announcer::new(shared.feeds.clone(), kind),

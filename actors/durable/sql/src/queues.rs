@@ -94,7 +94,8 @@ impl SqlStore {
         }
         let brought = snapshot.mail.len().min(read.mail.len());
         self.searches().end(read.kind, &read.mail[..brought], stops);
-        Ok(Heads { snapshot, more, paused: paused.into_iter().map(Arc::from).collect() })
+        let paused = paused.into_iter().map(Arc::from).collect();
+        Ok(Heads { snapshot, more, paused, is_plain: false })
     }
 
     fn change(&self, sql: Sql, arguments: Vec<Argument>) -> Stored<'_, ()> {

@@ -135,9 +135,9 @@ impl Client {
     /// Returns the option of the kind in milliseconds: that of this node, that of the last holder, or the default.
     async fn keep_answers(&self) -> Result<i64, StoreError> {
         let own = self.shared.keep_answers.lock().get(self.kind).copied();
-        let known = match (own, self.shared.store.queues()) {
-            (None, Some(queues)) => queues.keep_answers(self.kind).await?,
-            _ => own,
+        let known = match own {
+            None => self.shared.queues().keep_answers(self.kind).await?,
+            own => own,
         };
         Ok(known.unwrap_or_else(|| millis(Options::new().keep_answers)))
     }

@@ -10,7 +10,6 @@ use super::batch::{BATCH_TURNS_MAX, Done};
 use super::ending::Ending;
 use super::flights::{Call, Flight, Reply};
 use super::locks::can_leave_out;
-use super::reading::heads_of;
 use super::shard::MOVING;
 use super::suspects::unfinished;
 use super::{Engine, Note, Output};
@@ -36,20 +35,7 @@ impl Engine {
             (Call::Claim { stamp, .. }, Ok(Reply::Claimed(shards))) => {
                 shards.into_iter().for_each(|claimed| self.claimed(claimed, *stamp));
             }
-            (Call::Read(read, _), Ok(Reply::Read(snapshot))) => {
-                self.reads.has_queues = false;
-                let heads = heads_of(read, snapshot);
-                if flight.is_main() {
-                    // One more read before the commit skips the keys that have filled this one.
-                    self.flights.reads_again = !heads.more.is_empty() && !self.flights.reads_again;
-                    self.flights.has_committed |= self.flights.reads_again;
-                }
-                self.was_read(read, flight, heads);
-            }
-            (Call::Read(read, _), Ok(Reply::Heads(heads))) => {
-                self.reads.has_queues = true;
-                self.was_read(read, flight, heads);
-            }
+            (Call::Read(read, _), Ok(Reply::Heads(heads))) => self.was_read(read, flight, heads),
             (Call::Commit(commit), Ok(Reply::Done)) => self.committed(commit, flight.batch),
             (Call::Mark(errors), Ok(Reply::Done) | Err(StoreError::Rejected(_))) => {
                 self.marked(errors)

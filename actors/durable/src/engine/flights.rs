@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::batch::{BATCH_TURNS_MAX, Done};
 use super::shard_set::ShardSet;
 use crate::store::queues::{Erase, Erased, Heads, NewError, Share};
-use crate::store::{Claimed, Commit, Overlap, Read, Snapshot};
+use crate::store::{Claimed, Commit, Overlap, Read};
 
 /// A call of the store.
 #[derive(Clone)]
@@ -24,8 +24,6 @@ pub(crate) enum Call {
 /// The result of a successful call.
 pub(crate) enum Reply {
     Claimed(Vec<Claimed>),
-    /// The read of a store without queues.
-    Read(Snapshot),
     Heads(Heads),
     Erased(Erased),
     /// The wait for the first start.
@@ -71,7 +69,6 @@ pub(super) struct Flights {
     pub(super) turns_max: usize,
     /// True if a commit has ended since the last read. Reads and commits alternate, so that neither starves.
     pub(super) has_committed: bool,
-    pub(super) reads_again: bool,
     /// True if the last call has prepared turns. Such calls alternate with the others.
     pub(super) has_prepared: bool,
     /// The same for the steps of deletions.

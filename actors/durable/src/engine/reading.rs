@@ -12,7 +12,7 @@ use super::{Engine, Load};
 use crate::probe::Safeguard;
 use crate::request::Outcome;
 use crate::store::queues::{ALL_KEYS, Heads, Share, merged};
-use crate::store::{LIST_BYTES, Mailbox, Read, SHARDS, Snapshot, Waiting, shard_of, shards};
+use crate::store::{Mailbox, Read, SHARDS, Waiting, shard_of, shards};
 
 /// The number of states and receipts from which a read takes no further actor.
 const ROWS: usize = 1000;
@@ -40,6 +40,8 @@ pub(super) struct Reads {
     pub(super) unread: VecDeque<Arc<str>>,
     /// True if the last read has come from the store's own queues.
     pub(super) has_queues: bool,
+    /// True if a full read of a plain store is followed by a second one.
+    is_repeated: bool,
 }
 
 impl Engine {
@@ -161,9 +163,15 @@ impl Engine {
         &mut self,
         read: &Read,
         flight: Flight,
-        Heads { snapshot, more, paused }: Heads,
+        Heads { snapshot, more, paused, is_plain }: Heads,
     ) {
-        let complete = snapshot.mail.len().saturating_sub(usize::from(is_cut(&snapshot)));
+        self.reads.has_queues = !is_plain;
+        if is_plain && flight.is_main() {
+            // One more read before the commit skips the keys that have filled this one.
+            self.reads.is_repeated = !more.is_empty() && !self.reads.is_repeated;
+            self.flights.has_committed |= self.reads.is_repeated;
+        }
+        let complete = snapshot.mail.len().saturating_sub(usize::from(snapshot.is_cut()));
         let mut is_valid = [false; SHARDS];
         for (number, stamp) in read.stamps.iter().copied().zip(snapshot.stamps) {
             let Some(held) = self.shards[usize::from(number)].held else { continue };
@@ -263,32 +271,4 @@ impl Engine {
             self.advance(&key);
         }
     }
-}
-
-/// Returns the read of a store without queues, less the mail that unread mail may have to precede.
-pub(super) fn heads_of(read: &Read, mut snapshot: Snapshot) -> Heads {
-    if is_cut(&snapshot) && snapshot.mail.len() > 1 {
-        // The last shard has had only the rest of the room. It is read again.
-        snapshot.mail.pop();
-    }
-    let (is_cut, mut more) = (is_cut(&snapshot), Vec::new());
-    for (number, Mailbox { timed, plain, .. }) in read.mail.iter().zip(&mut snapshot.mail) {
-        let end = |list: &[Waiting], is_cut| {
-            list.last().filter(|_| is_cut || list.len() >= read.mail_max).map(|it| it.mail.time())
-        };
-        let (last_due, last_sent) = (end(timed, false), end(plain, is_cut));
-        more.extend((is_cut || last_due.or(last_sent).is_some()).then_some(*number));
-        let is_early = |it: &&Waiting| last_due.is_none_or(|due| it.mail.sent <= due);
-        plain.truncate(plain.iter().take_while(is_early).count());
-        if let Some(sent) = last_sent.filter(|_| !plain.is_empty()) {
-            timed.retain(|it| it.mail.due < sent);
-        }
-    }
-    Heads { snapshot, more, paused: Vec::new() }
-}
-
-/// Returns whether the mail has ended early, because of its length.
-fn is_cut(snapshot: &Snapshot) -> bool {
-    let lists = snapshot.mail.iter().flat_map(|it| it.timed.iter().chain(&it.plain));
-    lists.map(|it| it.mail.message.len()).sum::<usize>() >= LIST_BYTES
 }

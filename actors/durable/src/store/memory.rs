@@ -12,7 +12,7 @@ pub use self::tables::Tables;
 use super::queues::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
 use super::{
     Backlog, Claimed, Commit, Committed, EventRows, KeyEvents, KeyRead, Listing, Read, SHARDS,
-    Snapshot, State, Store, Stored, Sweep, Waiting, Which,
+    Snapshot, State, Store, Stored, Sweep, Waiting, Which, done,
 };
 
 /// A store that keeps everything in memory, for tests. Clones share their data, so a test can start a
@@ -31,10 +31,6 @@ impl MemoryStore {
     pub fn tables(&self) -> impl DerefMut<Target = Tables> {
         self.0.lock()
     }
-}
-
-fn done<'a, T: Send + 'a>(value: T) -> Stored<'a, T> {
-    Box::pin(ready(Ok(value)))
 }
 
 impl Store for MemoryStore {

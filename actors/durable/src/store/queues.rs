@@ -161,6 +161,8 @@ pub struct Heads {
     pub more: Vec<u8>,
     /// The skipped keys that are paused, or [`ALL_KEYS`]. It can be empty in a read without mail.
     pub paused: Vec<Arc<str>>,
+    /// True for a store without queues of its own. One key can fill its read, and it has no pauses and counts no crashes.
+    pub is_plain: bool,
 }
 
 /// Mail in a queue, or as much of it as decides its position.

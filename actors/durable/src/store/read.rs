@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Receipt, State, Waiting};
+use super::{LIST_BYTES, Receipt, State, Waiting};
 
 /// The argument of [`Store::read`](super::Store::read).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct Read {
 /// The result of [`Store::read`](super::Store::read). Each list is in the order of the request.
 ///
 /// The lists of states, of receipts and of mail each end early after the row with which their values reach
-/// [`LIST_BYTES`](super::LIST_BYTES).
+/// [`LIST_BYTES`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
     /// The stamps. A shard that was never claimed has none.
@@ -39,6 +39,14 @@ pub struct Snapshot {
     pub receipts: Vec<Option<Receipt>>,
     /// The mail of each shard.
     pub mail: Vec<Mailbox>,
+}
+
+impl Snapshot {
+    /// Returns whether the mail has ended early, because of its length.
+    pub(crate) fn is_cut(&self) -> bool {
+        let lists = self.mail.iter().flat_map(|it| it.timed.iter().chain(&it.plain));
+        lists.map(|it| it.mail.message.len()).sum::<usize>() >= LIST_BYTES
+    }
 }
 
 /// The mail of a shard that is due, without that of skipped keys.
