@@ -8,7 +8,6 @@ use crate::durable::Durable;
 use crate::durable::state::decode_state;
 use crate::json::{self, StateType, Unknown};
 use crate::store::{Listing, StoreError};
-use crate::trace::untraced;
 
 const PAGE: usize = 1000;
 
@@ -67,7 +66,7 @@ impl<A: Durable> Actors<A> {
             listing.after = Some(last.place());
             for it in page {
                 checked.messages += 1;
-                let why = json::decode_message::<A::Message>(untraced(&it.mail.message)).err();
+                let why = json::decode_message::<A::Message>(it.mail.json()).err();
                 checked.add(&it.mail.key, "message", why);
             }
         }

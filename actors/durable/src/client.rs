@@ -24,7 +24,6 @@ use crate::request::{ACTOR_IS_FULL, Caller, NODE_IS_FULL, Outcome, Request, Scop
 use crate::shared::Shared;
 use crate::store::plain::lacks_queues;
 use crate::store::shard_of;
-use crate::trace;
 
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(5), Duration::from_millis(250));
 
@@ -59,7 +58,7 @@ impl Client {
         within: Duration,
     ) -> Result<Arc<str>, DurableError> {
         let mut request = self.request(draft).map_err(Invalid)?;
-        trace::attach(&mut request.message, self.shared.system.traces());
+        request.trace = self.shared.system.traces().and_then(|it| it.current()).map(Arc::new);
         let last_tells = &self.inbox.last_tells;
         let flow = last_tells.flow(&request);
         let (mut within, until) = (within.min(FAR_OFF), after(within));
@@ -113,22 +112,18 @@ impl Client {
         within: Duration,
     ) -> Result<u64, DurableError> {
         self.shared.store.queues().ok_or_else(|| Unavailable(lacks_queues().to_string()))?;
-        let draft = Draft { key, id: None, message: Ok(scope.message()), is_tell: false };
-        let request = self.request(draft).map_err(Invalid)?;
-        match self.retry(&request, within.min(FAR_OFF)).await {
-            Ok(count) => count.parse().map_err(|_| Unknown(format!("{count} is no number"))),
-            Err(DurableError::Undecodable(_)) => Err(Unavailable(
-                "the actor's node is too old to cancel or purge: finish the upgrade first".into(),
-            )),
-            Err(why) => Err(why),
-        }
+        let draft = Draft { key, id: None, message: Ok(Arc::default()), is_tell: false };
+        let request = Request { erases: Some(scope), ..self.request(draft).map_err(Invalid)? };
+        let count = self.retry(&request, within.min(FAR_OFF)).await?;
+        count.parse().map_err(|_| Unknown(format!("{count} is no number")))
     }
 
     fn request(&self, Draft { key, id, message, is_tell }: Draft<'_>) -> Result<Request, String> {
         let (key, message) = (limits::name("key", key)?, message?);
         let id = id.map(|id| limits::name("id", id)).transpose()?;
         let once = id.map(|id| (id, (json::digest(&message) ^ u64::from(is_tell)).cast_signed()));
-        Ok(Request { key, message, is_tell, once, token: self.shared.random(), after: None })
+        let token = self.shared.random();
+        Ok(Request { key, message, is_tell, once, token, after: None, trace: None, erases: None })
     }
 
     async fn retry(&self, request: &Request, within: Duration) -> Result<Arc<str>, DurableError> {

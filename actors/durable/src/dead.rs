@@ -9,7 +9,6 @@ use crate::json::unmarked;
 use crate::limits::duration;
 use crate::shared::Shared;
 use crate::store::{Listing, Place, StoreError, Stored, Waiting, Which, shards};
-use crate::trace::untraced;
 
 /// Maximum number of dead letters on a page.
 const PAGE: usize = 100;
@@ -84,8 +83,8 @@ fn dead_letter(waiting: Waiting) -> DeadLetter {
     let (place, mail) = (waiting.place(), waiting.mail);
     DeadLetter {
         id: mail.id,
+        message: unmarked(mail.json()).into(),
         key: mail.key,
-        message: unmarked(untraced(&mail.message)).into(),
         name: mail.name,
         sent: UNIX_EPOCH + duration(mail.sent),
         attempts: mail.attempts,

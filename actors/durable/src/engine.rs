@@ -45,7 +45,6 @@ use self::rate::Rate;
 use self::reading::Reads;
 use self::shard::{Doubts, Shard};
 use self::shard_set::ShardSet;
-pub use self::suspects::MARK;
 use self::suspects::Suspects;
 pub(crate) use self::turns::Start;
 use self::turns::Turns;

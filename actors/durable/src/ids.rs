@@ -10,7 +10,6 @@ use umbel_actors::__private::rendezvous::{mixed, place};
 use crate::json;
 use crate::request::Request;
 use crate::rows::{Mail, Posted};
-use crate::trace::untraced;
 
 /// Returns the id of a request. The mail of a tell has it too.
 pub(crate) fn of_request(kind: &str, request: &Request) -> i64 {
@@ -25,8 +24,7 @@ pub(crate) fn assign(cause: i64, mail: &mut [Posted]) {
     let mut used = BTreeSet::new();
     for Posted { kind, mail } in mail {
         let name = mail.name.as_deref().unwrap_or_default();
-        let parts =
-            [text(kind), text(&mail.key), text(name), json::digest(untraced(&mail.message))];
+        let parts = [text(kind), text(&mail.key), text(name), json::digest(mail.json())];
         let first = hash(cause, parts);
         let last = used.range((first, 0)..=(first, u64::MAX)).next_back();
         let position = last.map_or(0, |(_, position)| position + 1);

@@ -12,7 +12,6 @@ use crate::request::Scope;
 use crate::shared::Shared;
 use crate::store::queues::ALL_KEYS;
 use crate::store::{LIST_BYTES, Mail, NEVER, Read, StoreError, Which};
-use crate::trace::untraced;
 
 /// Maximum number of keys on a page.
 const KEYS_MAX: usize = 100;
@@ -137,7 +136,7 @@ impl Shared {
 fn stored(mail: &Mail) -> StoredMessage {
     StoredMessage {
         id: mail.id,
-        message: unmarked(untraced(&mail.message)).into(),
+        message: unmarked(mail.json()).into(),
         name: mail.name.clone(),
         sent: UNIX_EPOCH + duration(mail.sent),
         due: (mail.due != NEVER).then(|| UNIX_EPOCH + duration(mail.time())),

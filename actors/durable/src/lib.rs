@@ -36,6 +36,7 @@ mod actors;
 mod catch_up;
 mod check;
 mod client;
+mod compat;
 mod dead;
 mod durable;
 mod durables;
@@ -67,7 +68,6 @@ mod stage;
 pub mod store;
 mod survey;
 mod tells;
-mod trace;
 mod variants;
 mod when;
 mod worker;
@@ -105,7 +105,7 @@ pub use self::when::When;
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::engine::MARK;
+    pub use crate::compat::{AFTER_REFUSAL, MARK, MarkedRequest, POSTPONED};
     pub use crate::hints::{Hint, HintTopics, NewEvents, Received};
     pub use crate::home::Cluster;
     pub use crate::inbox::{Inbox, Tenure};
@@ -115,10 +115,9 @@ pub mod __private {
     pub use crate::probe::{
         Cause, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
     };
-    pub use crate::request::{Caller, Outcome, Request};
-    pub use crate::rows::AFTER_REFUSAL;
+    pub use crate::request::{Caller, Outcome, Request, Scope};
+    pub use crate::rows::Meta;
     pub use crate::store::queues::{
-        ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, POSTPONED, Part, Queued, Queues, Share,
-        merged,
+        ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, Part, Queued, Queues, Share, merged,
     };
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use umbel_actors::Reply;
+use umbel_actors::{Reply, TraceContext};
 
 use crate::DurableError;
-use crate::rows::Which;
+use crate::rows::{Mail, Which};
 
 pub(crate) const BEHIND_TELLS: &str = "the actor was busy until the deadline, and an ask follows the earlier \
                                        tells of its caller: give it more time, or ask from another task";
@@ -18,7 +18,7 @@ pub(crate) const ACTOR_IS_FULL: &str = "too many requests wait for the actor";
 pub(crate) const NODE_IS_FULL: &str = "too many requests wait on the actor's node";
 
 /// An ask or a tell.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
     /// The key of the actor.
     pub key: Arc<str>,
@@ -30,12 +30,33 @@ pub struct Request {
     pub once: Option<(Arc<str>, i64)>,
     /// A random number, which is the same in all repetitions of one call.
     pub token: u64,
-    /// The id of the mail that an ask must follow. It travels beside the request, whose encoding is fixed.
-    #[serde(skip)]
+    /// The id of the mail that an ask must follow.
     pub after: Option<i64>,
+    /// The trace context of the caller.
+    pub trace: Option<Arc<TraceContext>>,
+    /// The rows to delete. Such an ask has an empty message, and runs no turn.
+    pub erases: Option<Scope>,
 }
 
-/// The answer to a tell: the place of its mail among the tells to one actor. Older holders answer `null`.
+/// The named fields that a request from another node can have, as a JSON object. Unknown ones are ignored.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Extensions {
+    traceparent: String,
+    tracestate: String,
+    command: Option<Command>,
+}
+
+/// The work that a request asks for in place of a turn. An unknown one is refused.
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Command {
+    Purge,
+    CancelAll,
+    Cancel(i64),
+}
+
+/// The answer to a tell: the place of its mail among the tells to one actor. An old receipt can have `null`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Position {
     /// The version of the shard, which is higher under each later holder. It is 0 if the caller has stored the tell.
@@ -48,10 +69,13 @@ pub(crate) struct Position {
     pub(crate) token: u64,
 }
 
-/// The rows of an actor that an ask deletes. Its message is no JSON, so an older holder refuses it as undecodable.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
+/// The rows of an actor that an ask deletes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Scope {
+    /// Some of its mail.
     Mail(Which),
+    /// All its rows.
     Actor,
 }
 
@@ -77,6 +101,33 @@ pub enum Outcome {
 }
 
 impl Request {
+    /// Returns the request with the fields that another node has sent as extensions. An invalid trace context is dropped.
+    ///
+    /// # Errors
+    /// Returns [`DurableError::Undecodable`] for an unknown command.
+    pub fn extended(self, extensions: &str) -> Result<Self, DurableError> {
+        let Extensions { traceparent, tracestate, command } = serde_json::from_str(extensions)
+            .map_err(|why| DurableError::Undecodable(why.to_string()))?;
+        let trace = traceparent.parse::<TraceContext>().and_then(|it| it.with_state(&tracestate));
+        let erases = command.map(|it| match it {
+            Command::Purge => Scope::Actor,
+            Command::CancelAll => Scope::Mail(Which::All),
+            Command::Cancel(id) => Scope::Mail(Which::One(id)),
+        });
+        Ok(Self {
+            trace: self.trace.or(trace.ok().map(Arc::new)),
+            erases: self.erases.or(erases),
+            ..self
+        })
+    }
+
+    /// Returns the row of a tell.
+    pub(crate) fn to_mail(&self, id: i64, sent: i64) -> Mail {
+        let mut mail = Mail { id, sent, ..Mail::plain(self.key.clone(), self.message.clone()) };
+        mail.set_trace(self.trace.as_deref());
+        mail
+    }
+
     pub(crate) fn id(&self) -> Option<&Arc<str>> {
         self.once.as_ref().map(|(id, _)| id)
     }
@@ -85,24 +136,6 @@ impl Request {
     pub(crate) fn as_tell(&self) -> Option<Self> {
         let (id, digest) = self.once.clone().filter(|_| !self.is_tell)?;
         Some(Self { is_tell: true, once: Some((id, digest ^ 1)), ..self.clone() })
-    }
-}
-
-impl Scope {
-    pub(crate) fn of(message: &str) -> Option<Self> {
-        Some(match message.strip_prefix('!')? {
-            "purge" => Self::Actor,
-            "cancel" => Self::Mail(Which::All),
-            other => Self::Mail(Which::One(other.strip_prefix("cancel ")?.parse().ok()?)),
-        })
-    }
-
-    pub(crate) fn message(self) -> Arc<str> {
-        match self {
-            Self::Actor => "!purge".into(),
-            Self::Mail(Which::All) => "!cancel".into(),
-            Self::Mail(Which::One(id)) => format!("!cancel {id}").into(),
-        }
     }
 }
 

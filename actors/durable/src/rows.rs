@@ -3,18 +3,13 @@
 use std::sync::Arc;
 
 use umbel_actors::__private::rendezvous;
+use umbel_actors::TraceContext;
 
 /// The number of shards of each kind. It never changes.
 pub const SHARDS: usize = 64;
 
 /// The `due` of a dead letter.
 pub const NEVER: i64 = i64::MAX;
-
-/// The start of the error of mail that waits for a time of its handler's choice, and has used no attempt for that.
-pub const POSTPONED: &str = "postponed for ";
-
-/// The start of the error of a tick that follows a refused one.
-pub const AFTER_REFUSAL: &str = "the previous tick was refused: ";
 
 /// The state of an actor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +50,20 @@ pub struct Mail {
     pub attempts: u32,
     /// The reason of the last failure.
     pub error: Option<Arc<str>>,
+}
+
+/// The facts about mail for which [`Mail`] has no field.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Meta {
+    /// The trace context of the sender.
+    pub trace: Option<TraceContext>,
+    /// True if serde buffers a part of the message.
+    pub is_buffered: bool,
+    /// True if the mail waits for a time of its handler's choice, and has used no attempt for that.
+    pub is_postponed: bool,
+    /// The number of its turns that have begun and not ended.
+    pub crashes: u8,
 }
 
 /// Mail for an actor of any kind. It belongs to the [shard](shard_of) of its key.
@@ -182,8 +191,7 @@ impl Mail {
     #[doc(hidden)]
     #[must_use]
     pub fn is_retry(&self) -> bool {
-        let is_postponed = self.error.as_ref().is_some_and(|it| it.starts_with(POSTPONED));
-        (1..NEVER).contains(&self.due) && (self.attempts > 0 || is_postponed)
+        (1..NEVER).contains(&self.due) && (self.attempts > 0 || self.is_postponed())
     }
 
     /// Returns mail that is due at once, and has no id or time yet.

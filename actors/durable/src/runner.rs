@@ -23,7 +23,6 @@ use crate::hot::Hot;
 use crate::json::{self, Decoded, Unknown};
 use crate::limits::reason;
 use crate::store::State;
-use crate::trace::{self, untraced};
 use crate::variants;
 
 /// The share of the reading turns whose state is compared, which takes two encodings. Not every type shows that
@@ -64,7 +63,7 @@ pub(crate) fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Attemp
 fn span(setting: &Setting, start: &Start, method: Option<&str>) -> Span {
     let Start { key, attempt, is_mail, .. } = start;
     let kind = setting.kind;
-    let traced = setting.system.traces().map(|it| (it, trace::context_of(&start.message)));
+    let traced = setting.system.traces().map(|it| (it, start.trace.as_ref()));
     let Some((traces, context)) = traced.filter(|(_, context)| *is_mail || context.is_some())
     else {
         return tracing::debug_span!(
@@ -77,7 +76,7 @@ fn span(setting: &Setting, start: &Start, method: Option<&str>) -> Span {
         kind, key = &**key, attempt, is_stored = is_mail, reminder = start.reminder.as_deref(),
     );
     if let Some(context) = context {
-        traces.go_on(&span, &context);
+        traces.go_on(&span, context);
     }
     span
 }
@@ -89,7 +88,7 @@ impl Drop for Timer<'_> {
 }
 
 async fn run<A: Durable>(setting: Arc<Setting>, start: Start, method: usize) -> Ending {
-    let message = match json::decode_message(untraced(&start.message)) {
+    let message = match json::decode_message(&start.message) {
         Ok(message) => message,
         Err(why) => return Ending::Failed(Undecodable(reason(&why))),
     };

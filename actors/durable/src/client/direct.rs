@@ -11,7 +11,7 @@ use crate::limits::{COMPARE_WITHIN, millis, reason};
 use crate::options::Options;
 use crate::probe::{Cause, Step};
 use crate::request::{BEHIND_TELLS, Outcome, Position, Request};
-use crate::store::{Commit, Lookup, Mail, NewReceipt, Posted, Read, Receipt, StoreError, shard_of};
+use crate::store::{Commit, Lookup, NewReceipt, Posted, Read, Receipt, StoreError, shard_of};
 
 /// Time for the check of the store. A holder may appear meanwhile, and may reach the database.
 const CHECK_WITHIN: Duration = Duration::from_secs(2);
@@ -105,7 +105,7 @@ impl Client {
         *number = (*number + 1).max(now.as_micros() as u64);
         let (id, sent) = (ids::of_request(kind, request), millis(now));
         let answer = Position { version: 0, number: *number, id, token: request.token }.to_json();
-        let mail = Mail { id, sent, ..Mail::plain(key.clone(), request.message.clone()) };
+        let mail = request.to_mail(id, sent);
         let mut commit = Commit { kind, mail: vec![Posted { kind, mail }], ..Commit::default() };
         if let Some((id, digest)) = request.once.clone() {
             let receipt = Receipt { digest, answer: answer.clone() };

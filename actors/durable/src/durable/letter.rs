@@ -6,7 +6,7 @@ use umbel_actors::Traces;
 
 use crate::durable::Durable;
 use crate::store::{Mail, Posted};
-use crate::{DurableError, json, limits, trace};
+use crate::{DurableError, json, limits};
 
 /// A message for a durable actor, which [`Turn::send`](crate::Turn::send) and similar functions store.
 ///
@@ -38,7 +38,7 @@ impl Letter {
     #[doc(hidden)]
     pub fn traced(mut self, traces: Option<&Arc<dyn Traces>>) -> Self {
         if let Ok(posted) = &mut self.0 {
-            trace::attach(&mut posted.mail.message, traces);
+            posted.mail.set_trace(traces.and_then(|it| it.current()).as_ref());
         }
         self
     }

@@ -23,7 +23,6 @@ use crate::json;
 use crate::limits::{self, TURN_BYTES_MAX, TURN_ITEMS_MAX};
 use crate::options::Options;
 use crate::store::{Posted, Store};
-use crate::trace;
 use crate::when::When;
 
 /// One turn of the durable actor `A`. All that a handler does through it commits with the state, or not at all.
@@ -155,7 +154,7 @@ impl<A: Durable> Turn<A> {
     /// The receiver needs the same database. Otherwise the message waits in this one, and the node logs an error.
     pub fn send(&mut self, letter: impl Into<Letter>) {
         if let Some(mut posted) = self.record.accept(letter.into().0, |it| it.mail.message.len()) {
-            trace::attach(&mut posted.mail.message, self.system().traces());
+            posted.mail.set_trace(self.system().traces().and_then(|it| it.current()).as_ref());
             self.record.effects.mail.push(posted);
         }
     }

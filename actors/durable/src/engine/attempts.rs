@@ -1,16 +1,12 @@
 //! The rows that follow the turn of mail: its next attempt, its next tick, or a dead letter.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::Engine;
 use super::batch::Done;
-use super::suspects::MARK;
 use crate::ids;
 use crate::limits::millis;
 use crate::probe::Safeguard;
-use crate::rows::AFTER_REFUSAL;
-use crate::store::queues::POSTPONED;
 use crate::store::{Mail, NEVER, Posted};
 use crate::when::next_tick;
 
@@ -62,8 +58,7 @@ impl Engine {
                 &format!("the next tick comes before a retry in {delay:?}"),
             );
         }
-        let error = Some(format!("{POSTPONED}{delay:?}").into());
-        self.replace(done, Mail { due, sent: mail.due_at(), error, ..mail.clone() });
+        self.replace(done, Mail { due, sent: mail.due_at(), ..mail.clone() }.postponed(delay));
     }
 
     /// Replaces a refused tick by the next one, which keeps the reason. Other refused mail becomes a dead letter,
@@ -75,9 +70,7 @@ impl Engine {
         };
         let refused = Mail { due: tick.mail.due, ..failed(mail, why) };
         if !self.omits(Safeguard::KeepsTicks) {
-            // With the prefix, the text of a handler cannot count as a postponement.
-            let why = refused.error.as_deref().unwrap_or_default();
-            tick.mail.error = Some(format!("{AFTER_REFUSAL}{why}").into());
+            tick.mail.set_refusal(&refused);
         }
         done.effects.mail.push(tick);
         (done.is_handled, done.failure) = (false, Some(Box::new(refused)));
@@ -152,12 +145,6 @@ impl Engine {
 }
 
 fn failed(mail: &Mail, why: &str) -> Mail {
-    // The text of a handler must not count as a mark.
-    let error = if why.contains(MARK) { Arc::from(format!("{why}.")) } else { why.into() };
-    Mail {
-        attempts: mail.attempts.saturating_add(1),
-        sent: mail.due_at(),
-        error: Some(error),
-        ..mail.clone()
-    }
+    let attempts = mail.attempts.saturating_add(1);
+    Mail { attempts, sent: mail.due_at(), ..mail.clone() }.with_error(why)
 }

@@ -11,7 +11,6 @@ use super::ending::Ending;
 use super::flights::{Call, Flight, Reply};
 use super::locks::can_leave_out;
 use super::shard::MOVING;
-use super::suspects::unfinished;
 use super::{Engine, Note, Output};
 use crate::DurableError::{Failed, Unknown, Unreadable};
 use crate::limits::{LARGE_STATE_BYTES, reason};
@@ -296,7 +295,7 @@ impl Engine {
             self.activate(&key).put_back(job);
         }
         // A suspect must not keep its room while it waits behind mail that needs that room.
-        if self.activate(&key).letters().any(|it| unfinished(&it.mail) > 0) {
+        if self.activate(&key).letters().any(|it| it.mail.crashes() > 0) {
             self.drop_letters(&key);
         }
         // The caller of the same tell may have stored it, so its receipt is read once more.

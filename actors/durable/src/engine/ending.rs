@@ -9,7 +9,7 @@ use super::{Engine, Note};
 use crate::DurableError::{self, IdReused};
 use crate::ids;
 use crate::probe::{Safeguard, Step};
-use crate::request::{Outcome, Position, Request};
+use crate::request::{Outcome, Position};
 use crate::store::{Mail, NEVER, Overlap, Posted, Receipt, State, shard_of};
 
 /// The way in which a handler has ended.
@@ -135,8 +135,7 @@ impl Engine {
             (self.draw(), self.activate(job.key()).receipt(&job).flatten().cloned());
         let mut done = self.done(turn, job);
         let Job::Request(asked) = &done.job else { unreachable!("mail always needs a turn") };
-        let Request { key, message, once, .. } = &asked.request;
-        match receipt.zip(once.as_ref()) {
+        match receipt.zip(asked.request.once.as_ref()) {
             Some((receipt, (_, digest))) => {
                 done.is_handled = false;
                 done.outcome = match receipt.digest == *digest {
@@ -148,7 +147,7 @@ impl Engine {
                 let (id, sent) = (self.id_of(&done), self.now.wall);
                 // An id that has expired can be used again.
                 self.order.taken.remove(&(done.tenure, id));
-                let mail = Mail { id, sent, ..Mail::plain(key.clone(), message.clone()) };
+                let mail = asked.request.to_mail(id, sent);
                 done.effects.mail.push(Posted { kind: self.profile.kind, mail });
                 self.order.told += 1;
                 let version = self.shards[usize::from(done.shard)].version;

@@ -8,7 +8,7 @@ use super::actor::{Asked, Job};
 use super::shard::MOVING;
 use super::{Engine, Output};
 use crate::probe::Step;
-use crate::request::{ACTOR_IS_FULL, BEHIND_TELLS, Caller, NODE_IS_FULL, Outcome, Request, Scope};
+use crate::request::{ACTOR_IS_FULL, BEHIND_TELLS, Caller, NODE_IS_FULL, Outcome, Request};
 use crate::store::{shard_of, shards};
 
 /// Maximum number and length of the requests of one actor, so that a slow actor leaves room for the others.
@@ -29,7 +29,7 @@ impl Engine {
         if let Some(why) = self.refusal(&request) {
             return self.outputs.push(Output::Answer(caller, Outcome::Later(why.into())));
         }
-        if let Some(scope) = Scope::of(&request.message) {
+        if let Some(scope) = request.erases {
             self.requests.add(&request.message);
             let asked = Asked { request, until, caller, unsought: None, was_rejected: false };
             return self.begin_erasure(Job::Request(asked), scope);
@@ -56,11 +56,11 @@ impl Engine {
         self.advance(&key);
     }
 
-    fn refusal(&self, Request { key, after, message, .. }: &Request) -> Option<&'static str> {
+    fn refusal(&self, Request { key, after, erases, .. }: &Request) -> Option<&'static str> {
         let shard = &self.shards[usize::from(shard_of(key))];
         let actor = shard.actors.get(key);
         let load = actor.map(|actor| &actor.requests);
-        if !shard.is_open() || shard.held.is_none() && Scope::of(message).is_some() {
+        if !shard.is_open() || shard.held.is_none() && erases.is_some() {
             Some(MOVING)
         } else if load
             .is_some_and(|it| it.count >= ACTOR_REQUESTS_MAX || it.bytes >= ACTOR_BYTES_MAX)

@@ -1,7 +1,7 @@
 //! The search for mail that kills its process.
 //!
 //! Mail from before the claim of its shard may have killed the last holder. So the first turn of each actor with such
-//! mail is *marked* before it starts: the mail's error counts it as unfinished. The turn's commit deletes that row, and
+//! mail is *marked* before it starts: the mail's row counts it as a crash. The turn's commit deletes that row, and
 //! a holder that drops the turn restores it. Each mark that stays lets the mail run beside fewer others.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +16,6 @@ use crate::isolation::{ALONE, Permit};
 use crate::recent::Recent;
 use crate::store::queues::NewError;
 use crate::store::{Mail, Place, Waiting, shard_of};
-
-/// The text before the digit with which the error of marked mail ends.
-pub const MARK: &str = "\nturns that have begun and not ended: ";
 
 /// Interval at which mail that waits for that of other kinds tries again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -112,13 +109,13 @@ impl Engine {
         let shard = &self.shards[usize::from(shard_of(&mail.key))];
         let is_first = || self.suspects.cleared.get(&(shard.tenure, mail.key.clone())).is_none();
         self.reads.has_queues
-            && (unfinished(mail) > 0 || mail.time() < shard.claimed_at && is_first())
+            && (mail.crashes() > 0 || mail.time() < shard.claimed_at && is_first())
     }
 
     /// Begins to mark a letter. Returns `false` if it must wait for room.
     pub(super) fn mark(&mut self, letter: &Waiting) -> bool {
         let (mail, isolation) = (&letter.mail, &self.isolation);
-        let (error, turns) = split(mail);
+        let turns = mail.crashes();
         let Some(permit) = isolation.admit(turns) else {
             self.suspects.waiting.insert(mail.key.clone());
             self.suspects.retry(self.now.instant);
@@ -131,7 +128,7 @@ impl Engine {
         };
         self.suspects.marks.insert(letter.place(), mark);
         self.suspects.starting.insert(letter.place());
-        let error = Some(format!("{error}{MARK}{}", turns + 1).into());
+        let error = Some(mail.error_with_crashes(turns + 1));
         if turns == ALONE {
             self.suspects.deferred = Some((letter.place(), mail.id, error));
             self.suspects.retry(self.now.instant);
@@ -178,15 +175,4 @@ impl Engine {
             self.advance(&key);
         }
     }
-}
-
-/// Returns the number of the turns of this mail during which a process has ended.
-pub(super) fn unfinished(mail: &Mail) -> u8 {
-    split(mail).1
-}
-
-fn split(mail: &Mail) -> (&str, u8) {
-    let error = mail.error.as_deref().unwrap_or_default();
-    let marked = error.rsplit_once(MARK).and_then(|(why, turns)| Some((why, turns.parse().ok()?)));
-    marked.unwrap_or((error, 0))
 }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use umbel_actors::TraceContext;
+
 use super::Engine;
-use super::actor::{Actor, Job};
-use super::suspects::unfinished;
+use super::actor::{Actor, Asked, Job};
 use crate::hot::HotStates;
 use crate::isolation::ALONE;
 use crate::probe::{Safeguard, Step};
@@ -59,6 +60,8 @@ pub(crate) struct Start {
     /// False only for a planted bug.
     pub(crate) checks_text: bool,
     pub(crate) message: Arc<str>,
+    /// The trace context of the message's sender.
+    pub(crate) trace: Option<TraceContext>,
     /// The caller's id.
     pub(crate) id: Option<Arc<str>>,
     /// The token of the request, or the id of the mail.
@@ -151,15 +154,15 @@ impl Engine {
             return false;
         }
         let needs_mark = self.needs_mark(&letter.mail);
-        if unfinished(&letter.mail) > ALONE {
+        if letter.mail.crashes() > ALONE {
             self.set_letter_aside(key);
             return false;
         } else if needs_mark {
             // The next turns of a pure actor share the commit of this one, so any of them can prevent it.
             let is_batch =
-                self.profile.is_pure && self.rate.is_none() && unfinished(&letter.mail) == 0;
+                self.profile.is_pure && self.rate.is_none() && letter.mail.crashes() == 0;
             let is_new =
-                |it: &&Waiting| unfinished(&it.mail) == 0 && self.suspects.is_written(it).is_none();
+                |it: &&Waiting| it.mail.crashes() == 0 && self.suspects.is_written(it).is_none();
             let others = actor.letters().skip(1).take_while(|it| is_batch && is_new(it));
             let batch: Vec<_> = std::iter::once(letter).chain(others).cloned().collect();
             if !batch.iter().all(|it| self.mark(it)) {
@@ -184,9 +187,11 @@ impl Engine {
     fn start(&mut self, job: Job) -> Start {
         let (turn, now, is_pure) = (self.draw(), self.now.wall, self.profile.is_pure);
         let mail = job.letter().map(|it| &it.mail);
-        let (message, token) = match &job {
-            Job::Request(asked) => (asked.request.message.clone(), asked.request.token),
-            Job::Mail(it) => (it.mail.message.clone(), it.mail.id.cast_unsigned()),
+        let (message, trace, token) = match &job {
+            Job::Request(Asked { request, .. }) => {
+                (request.message.clone(), request.trace.as_deref().cloned(), request.token)
+            }
+            Job::Mail(it) => (it.mail.to_json(), it.mail.trace(), it.mail.id.cast_unsigned()),
         };
         let start = Start {
             turn,
@@ -195,6 +200,7 @@ impl Engine {
             hot: self.cache.hot.clone(),
             checks_text: !self.omits(Safeguard::ChecksText),
             message,
+            trace,
             id: job.id().cloned(),
             token,
             is_mail: mail.is_some(),

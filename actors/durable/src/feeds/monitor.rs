@@ -1,6 +1,6 @@
 //! The task that finds the changes of a kind for which no hint comes, by one query for all tails of a node.
 //!
-//! It polls only the shards whose holder is unknown, is not linked, or runs a release without hints.
+//! It polls only the shards whose holder is unknown, is not linked, or has not announced its hints.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{Place, Read, Snapshot, Stored, Waiting, Which};
-pub use crate::rows::POSTPONED;
 
 /// The key whose pause holds all keys of its kind. No actor has it.
 pub const ALL_KEYS: &str = "";
@@ -15,7 +14,7 @@ pub const ALL_KEYS: &str = "";
 /// A key's *queue* is its mail that is due, merged from two lists: the mail whose `due` is 0 by `n`, and the other mail
 /// by `due` and `n`. The head of the first list goes first unless its `sent` is above the `due` of the other head.
 ///
-/// A *retry* is mail whose `due` is above 0 and below `NEVER`, and which has attempts or is [`POSTPONED`].
+/// A *retry* is mail whose `due` is above 0 and below `NEVER`, and which has attempts or is postponed.
 ///
 /// Such a store also takes a commit without shards, which is a tell that has no holder.
 pub trait Queues: Send + Sync {

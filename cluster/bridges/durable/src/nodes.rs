@@ -38,12 +38,6 @@ const FEED_FINDS_WITHIN: Duration = Duration::from_secs(1);
 /// Pause after a declaration that has failed for this node's database.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
 
-/// The words by which an older node refuses [`ToShard::RequestAfter`]. `Undecodable` alone could also be
-/// about the answer, and a repetition would then run the turn twice.
-///
-/// The format that the holder announces cannot replace this: the shard can move while the request waits for it.
-const LACKS_REQUEST_AFTER: &str = "integer `2`, expected variant index 0 <= i < 2";
-
 /// The end of the reason for which a tell has failed on a node whose store differs.
 const OTHER_DATABASE: &str =
     "; this node cannot store the tell, because the holders have another database";
@@ -315,7 +309,6 @@ impl Cluster for Nodes {
             };
             let (shard, may_repeat) = (shard_of(&request.key), request.once.is_some());
             let (key, left) = (self.keys.of(shard), within.saturating_sub(began.elapsed()));
-            let unordered = request.after.map(|_| Request { after: None, ..request.clone() });
             let answer = tokio::select! {
                 biased;
                 answer = ask(&shards, key, request, left) => answer,
@@ -326,14 +319,6 @@ impl Cluster for Nodes {
             };
             match answer {
                 Ok(outcome) => outcome,
-                // The shard has moved to an older node since the tell, and that node keeps no order.
-                Err(AskError::Undecodable(why))
-                    if let Some(request) = unordered
-                        && why.contains(LACKS_REQUEST_AFTER) =>
-                {
-                    let left = within.saturating_sub(began.elapsed());
-                    self.send(kind, request, left).await
-                }
                 // These errors name the time of this attempt, which is not the caller's deadline.
                 Err(AskError::TimedOut(_)) => {
                     Outcome::Failed(DurableError::Unknown("no answer before the deadline".into()))
@@ -380,8 +365,8 @@ async fn ask(
 ) -> Result<Outcome, AskError> {
     let began = Instant::now();
     let message = |reply| match request.after {
-        Some(id) => ToShard::RequestAfter(id, request.clone(), within, reply),
-        None => ToShard::Request(request.clone(), within, reply),
+        Some(id) => ToShard::RequestAfter(id, (&request).into(), within, reply),
+        None => ToShard::Request((&request).into(), within, reply),
     };
     let answer = shards.ask_ungated(within, key, message).await;
     if matches!(answer, Err(AskError::NoOwner))

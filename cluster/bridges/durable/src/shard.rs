@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use umbel_actors::simple::ActorResult;
 use umbel_actors::{Message, Reply};
-use umbel_durable::__private::{Caller, Inbox, Outcome, Request, Tenure};
+use umbel_durable::__private::{Caller, Inbox, MarkedRequest, Outcome, Tenure};
 use umbel_durable::store::{SHARDS, shards};
 use umbel_ownership::__private::shard_of;
 use umbel_ownership::entities::{AsyncEntity, EntityError, Parting};
@@ -15,15 +15,22 @@ use umbel_ownership::{EntityContext, KeyChanges, KeyStore, KeyStoreError};
 /// The entity that grants its shard to the worker of its node, for as long as it runs.
 pub(crate) struct Shard(Tenure);
 
+/// The fingerprint of [`ToShard`] depends on this name.
+type Request = MarkedRequest;
+
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote, name = "umbel.Durable")]
 pub(crate) enum ToShard {
     /// A request, with the time for which its caller waits.
     Request(Request, Duration, Reply<Outcome>),
     Hint,
-    /// An ask that follows the mail of this id. Only a holder that knows this variant reports such ids.
+    /// An ask that follows the mail of this id.
     #[message(since = "ordered asks")]
     RequestAfter(i64, Request, Duration, Reply<Outcome>),
+    /// Either request, with its extensions. Release 0.1.1 refuses this variant, and a shard can move to such a node
+    /// while a request waits. So only a release that does not link with 0.1.1 may send it.
+    #[message(since = "0.1.2")]
+    Extended(Option<i64>, Request, String, Duration, Reply<Outcome>),
 }
 
 /// The keys of the entities. Each is alone in the entities' shard of the same number, so the cluster
@@ -75,9 +82,17 @@ impl AsyncEntity for Shard {
         };
         match message {
             ToShard::Hint => inbox.hint(self.0.shard()),
-            ToShard::Request(request, within, reply) => submit(request, within, reply),
+            ToShard::Request(request, within, reply) => {
+                submit(request.into_request(None), within, reply);
+            }
             ToShard::RequestAfter(id, request, within, reply) => {
-                submit(Request { after: Some(id), ..request }, within, reply);
+                submit(request.into_request(Some(id)), within, reply);
+            }
+            ToShard::Extended(after, request, extensions, within, reply) => {
+                match request.into_request(after).extended(&extensions) {
+                    Ok(request) => submit(request, within, reply),
+                    Err(why) => reply.send(Outcome::Failed(why)),
+                }
             }
         }
         Ok(())

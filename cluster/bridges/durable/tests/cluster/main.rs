@@ -9,6 +9,7 @@ mod feeds;
 mod log;
 mod nodes;
 mod outages;
+mod releases;
 mod starts;
 mod stores;
 mod switch;

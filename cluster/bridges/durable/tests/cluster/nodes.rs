@@ -7,10 +7,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use umbel::cluster::{Identity, MemoryNetwork};
 use umbel::durable::{Actors, Durables, Failover, MemoryStore, Options, Turn, When};
-use umbel::ownership::entities::{AsyncEntity, EntityError};
-use umbel::ownership::{EntityContext, EntityOptions, Ownership};
-use umbel::{ActorResult, Message, Node, Reply, System};
-use umbel_durable::__private::Outcome;
+use umbel::ownership::Ownership;
+use umbel::{Node, System};
 use umbel_testkit::clock::Paused;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -211,48 +209,4 @@ async fn without_a_majority_of_the_voters_only_a_pure_kind_runs_on() {
     }
     assert!(!caller.owned.has_lease() && !holder.owned.has_lease());
     assert!(caller.durables.actors::<Counter>().get("a").get().within(SECOND).await.is_err());
-}
-
-/// A holder with the messages of 0ac809c. It answers a tell as the newer holder before it would have.
-struct OlderShard;
-
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote, name = "umbel.Durable")]
-enum ToShard {
-    Request(Request, Duration, Reply<Outcome>),
-    Hint,
-}
-
-type Request = (String, String, bool, Option<(String, i64)>, u64);
-
-impl AsyncEntity for OlderShard {
-    type Key = u16;
-    type Message = ToShard;
-    type Resources = ();
-
-    async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
-        Ok(Self)
-    }
-
-    async fn handle(&mut self, message: ToShard, _: &mut EntityContext<'_, Self>) -> ActorResult {
-        if let ToShard::Request((_, _, is_tell, ..), _, reply) = message {
-            let answer = if is_tell {
-                r#"{"version":1,"number":1,"id":7,"token":1}"#
-            } else {
-                r#"{"Ok":null}"#
-            };
-            reply.send(Outcome::Answered(answer.into()));
-        }
-        Ok(())
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_ask_after_a_tell_is_answered_if_its_shard_has_moved_to_an_older_node() {
-    let (_cluster, [caller, older, ..], _) = Cluster::start().await;
-    let options = EntityOptions::new().shards(64);
-    older.owned.entities_with::<OlderShard>("durable/Relay", options).await.unwrap();
-    let relay = caller.durables.actors::<Relay>().get("a");
-    relay.pass().tell().await.unwrap();
-    assert_eq!(relay.pass().await, Ok(()));
 }
