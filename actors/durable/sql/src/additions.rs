@@ -1,7 +1,6 @@
-//! The tables, functions and indexes of the queues of single keys.
+//! The upgrade of a database: the queues of single keys with their indexes, and the later steps of the schema.
 //!
-//! Earlier releases refuse a further migration of the store's module, so these have a history of their own. A store
-//! opens and works without them. A task then adds them, or waits until another process has done so.
+//! A store opens and works without these. A task then adds them, or waits until another process has done so.
 //!
 //! The index of events by their key slows each insert, so only a read of one key's events adds it.
 
@@ -9,7 +8,7 @@ mod indexes;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::future::select;
@@ -17,32 +16,11 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use umbel_actors::Backoff;
-use umbel_database::sqlx::{Executor, Row as _};
-use umbel_database::{Database, DatabaseKind, Migration, OperationError};
+use umbel_database::{Database, DatabaseKind, OperationError};
 use umbel_durable::StoreError;
 
 use self::indexes::{EVENTS, MAIL};
-
-/// The name of the additions in the table `umbel_migrations`.
-const MODULE: &str = "umbel-durable-queues";
-
-const MIGRATIONS: &[Migration] =
-    &[Migration::new(1, "queues of keys", include_str!("sqlite/queues-1.sql"))
-        .on_postgres(include_str!("postgres/queues-1.sql"))];
-
-/// Returns a row if the last migration has run.
-const MIGRATED: &str =
-    "SELECT 1 FROM umbel_migrations WHERE module = 'umbel-durable-queues' AND version = 1";
-
-/// Returns the tables and functions that the role cannot use.
-const DENIED: &str = "
-    SELECT it FROM unnest('{umbel_pause, umbel_rate, umbel_kind, umbel_gap}'::text[]) it WHERE EXISTS (
-        SELECT FROM unnest('{SELECT, INSERT, UPDATE, DELETE}'::text[]) used
-        WHERE has_table_privilege('umbel_mail', used) AND has_table_privilege(to_regclass(it), used) IS NOT TRUE)
-    UNION ALL
-    SELECT it FROM unnest('{umbel_hold_1, umbel_search_1, umbel_queues_1, umbel_waiting_1, umbel_lock_1,
-        umbel_change_1, umbel_reserve_1, umbel_errors_1, umbel_retry_2}'::text[]) it
-    WHERE has_function_privilege(to_regproc(it), 'EXECUTE') IS NOT TRUE";
+use crate::schema::{Missing, QUEUES, STEPS};
 
 /// The pause between two checks while something is missing.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -56,37 +34,37 @@ const INDEX_AGAIN: Duration = Duration::from_secs(60);
 /// The state of the additions in a database.
 pub(crate) struct Additions {
     database: Database,
-    is_complete: Arc<AtomicBool>,
+    usable: Arc<Usable>,
     task: Mutex<Option<JoinHandle<()>>>,
     /// The attempt to index the events, and the pause after it.
     indexing: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// The first part that a database lacks.
-enum Missing {
-    Migration,
-    /// The rights on these tables and functions.
-    Rights(Vec<String>),
-    Indexes,
+/// The additions that the last check has found.
+#[derive(Default)]
+struct Usable {
+    has_queues: AtomicBool,
+    version: AtomicU32,
 }
 
 impl Additions {
     /// Adds the parts that take little time, and starts the task if any are left.
     pub(crate) async fn open(database: &Database) -> Result<Self, OperationError> {
-        let mut lacks = missing(database).await?;
         // The task repeats a step that fails here, and reports its error.
-        if matches!(lacks, Some(Missing::Migration)) {
-            drop(database.migrate(MODULE, MIGRATIONS).await);
-            lacks = missing(database).await?;
+        for history in [QUEUES, STEPS] {
+            if let (_, Some(Missing::Migration(_))) = history.usable(database).await? {
+                drop(history.migrate(database).await);
+            }
         }
+        let usable = Arc::new(Usable::default());
+        let mut lacks = usable.refresh(database).await?;
         if matches!(lacks, Some(Missing::Indexes)) {
             drop(indexes::build_at_once(database, MAIL).await);
-            lacks = missing(database).await?;
+            lacks = usable.refresh(database).await?;
         }
-        let is_complete = Arc::new(AtomicBool::new(lacks.is_none()));
         let additions = Self {
             database: database.clone(),
-            is_complete,
+            usable,
             task: Mutex::default(),
             indexing: Mutex::default(),
         };
@@ -96,8 +74,12 @@ impl Additions {
         Ok(additions)
     }
 
-    pub(crate) fn is_complete(&self) -> bool {
-        self.is_complete.load(Ordering::Relaxed)
+    pub(crate) fn has_queues(&self) -> bool {
+        self.usable.has_queues.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn version(&self) -> u32 {
+        self.usable.version.load(Ordering::Relaxed)
     }
 
     /// Checks the database again if an error names one of its objects. A restore can remove them.
@@ -110,7 +92,7 @@ impl Additions {
     /// Starts one attempt to index the events by their key. The other additions go first.
     pub(crate) fn index_events(&self) {
         let mut task = self.indexing.lock();
-        if self.is_complete() && task.as_ref().is_none_or(JoinHandle::is_finished) {
+        if self.has_queues() && task.as_ref().is_none_or(JoinHandle::is_finished) {
             let database = self.database.clone();
             *task = Some(tokio::spawn(async move {
                 select(pin!(database.pool().close_event()), pin!(index_events(&database))).await;
@@ -118,16 +100,14 @@ impl Additions {
         }
     }
 
-    fn start(&self) {
+    /// Checks the database again, and adds the missing parts in the background.
+    pub(crate) fn start(&self) {
         let mut task = self.task.lock();
         if task.as_ref().is_none_or(JoinHandle::is_finished) {
-            let (database, is_complete) = (self.database.clone(), self.is_complete.clone());
+            let (database, usable) = (self.database.clone(), self.usable.clone());
             *task = Some(tokio::spawn(async move {
-                select(
-                    pin!(database.pool().close_event()),
-                    pin!(complete(&database, &is_complete)),
-                )
-                .await;
+                select(pin!(database.pool().close_event()), pin!(complete(&database, &usable)))
+                    .await;
             }));
         }
     }
@@ -141,16 +121,35 @@ impl Drop for Additions {
     }
 }
 
+impl Usable {
+    /// Checks the database, and returns the first part that it lacks.
+    async fn refresh(&self, database: &Database) -> Result<Option<Missing>, OperationError> {
+        let (version, of_steps) = STEPS.usable(database).await?;
+        let (_, mut of_queues) = QUEUES.usable(database).await?;
+        if of_queues.is_none() {
+            let kind = database.kind();
+            let left = database.run(async move |it| indexes::statements(it, kind, MAIL, "").await);
+            of_queues = (!left.await?.is_empty()).then_some(Missing::Indexes);
+        }
+        self.version.store(version, Ordering::Relaxed);
+        self.has_queues.store(of_queues.is_none(), Ordering::Relaxed);
+        Ok(of_queues.or(of_steps))
+    }
+}
+
 /// Returns when the database has all additions.
-async fn complete(database: &Database, is_complete: &AtomicBool) {
+async fn complete(database: &Database, usable: &Usable) {
     let mut failures = 0;
     let mut next_attempt = Instant::now();
     let mut has_warned = false;
-    while let Some(checked) = missing(database).await.transpose() {
+    let mut has_lacked = false;
+    while let Some(checked) = usable.refresh(database).await.transpose() {
         // The calls of the store report an outage.
         if let Ok(lacks) = checked {
-            is_complete.store(false, Ordering::Relaxed);
-            if !std::mem::replace(&mut has_warned, true) {
+            has_lacked = true;
+            if !usable.has_queues.load(Ordering::Relaxed)
+                && !std::mem::replace(&mut has_warned, true)
+            {
                 tracing::warn!(
                     "the tables of durable actors need an upgrade, so pauses, rates and strict order do not work \
                      yet; keep this process running, and end old transactions if the upgrade takes long"
@@ -166,7 +165,7 @@ async fn complete(database: &Database, is_complete: &AtomicBool) {
         }
         sleep(CHECK_EVERY).await;
     }
-    if !is_complete.swap(true, Ordering::Relaxed) {
+    if has_lacked {
         tracing::info!("the tables of durable actors are upgraded");
     }
 }
@@ -190,29 +189,10 @@ async fn index_events(database: &Database) {
 /// Tries to add a part. An error says what the operator can do.
 async fn add(database: &Database, lacks: Missing) -> Result<(), String> {
     match lacks {
-        Missing::Migration => database.migrate(MODULE, MIGRATIONS).await.map(drop).map_err(|why| {
+        Missing::Migration(history) => history.migrate(database).await.map_err(|why| {
             format!("{why}; open the store once as the owner of its tables, with write access")
         }),
         Missing::Rights(names) => Err(format!("grant this role the use of {}", names.join(", "))),
         Missing::Indexes => indexes::build(database, MAIL).await,
     }
-}
-
-async fn missing(database: &Database) -> Result<Option<Missing>, OperationError> {
-    let kind = database.kind();
-    let lacks = database.run(async move |connection| {
-        if connection.fetch_all(MIGRATED).await?.is_empty() {
-            return Ok(Some(Missing::Migration));
-        }
-        if kind == DatabaseKind::Postgres {
-            let rows = connection.fetch_all(DENIED).await?;
-            if !rows.is_empty() {
-                let names = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
-                return Ok(Some(Missing::Rights(names)));
-            }
-        }
-        Ok((!indexes::statements(connection, kind, MAIL, "").await?.is_empty())
-            .then_some(Missing::Indexes))
-    });
-    lacks.await
 }

@@ -5,6 +5,7 @@ use umbel_durable::store::{
     Commit, LIST_BYTES, Listing, Lookup, NEVER, Place, Posted, Read, shard_of, shards,
 };
 
+use crate::compat::MetaColumn;
 use crate::search::Search;
 use crate::statement::Argument;
 
@@ -75,6 +76,8 @@ struct Mail<'a> {
     repeat: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    meta: Option<MetaColumn>,
 }
 
 #[derive(Serialize)]
@@ -147,6 +150,7 @@ pub(crate) fn of_commit<'a>(commit: &'a Commit, values: Values) -> Vec<Argument>
             name: mail.name.as_deref(),
             repeat: mail.repeat.as_deref(),
             error: mail.error.as_deref(),
+            meta: MetaColumn::of(mail),
         })),
         Argument::list(commit.receipts.iter().map(|it| Receipt {
             key: &it.key,

@@ -11,8 +11,10 @@ use umbel_durable::store::{
 use umbel_durable::{Store, StoreError, Which};
 
 use crate::arguments;
+use crate::compat::MetaColumn;
 use crate::postgres::Access;
 use crate::rows::{self, Row};
+use crate::schema::META;
 use crate::sqlite::{self, statements};
 use crate::statement::Argument;
 use crate::store::SqlStore;
@@ -104,9 +106,7 @@ impl Store for SqlStore {
     fn overlap(&self) -> Overlap {
         match self.postgres() {
             _ if !self.pools().has_own() => Overlap::None,
-            Some(postgres) if self.has_additions() && postgres.overlaps_commits() => {
-                Overlap::Commits
-            }
+            Some(postgres) if self.has_queues() && postgres.overlaps_commits() => Overlap::Commits,
             _ => Overlap::Reads,
         }
     }
@@ -116,7 +116,7 @@ impl Store for SqlStore {
     }
 
     fn queues(&self) -> Option<&dyn Queues> {
-        self.has_additions().then_some(self)
+        self.has_queues().then_some(self)
     }
 
     fn feed_probe(&self) -> Option<Arc<dyn FeedProbe>> {
@@ -149,13 +149,17 @@ impl Store for SqlStore {
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
+        let has_meta = self.has_version(META)
+            && commit.mail.iter().any(|it| MetaColumn::of(&it.mail).is_some());
         match self.postgres() {
             Some(postgres) => Box::pin(async move {
-                let committed = postgres.commit(self.pools(), commit, self.has_additions()).await;
+                let committed =
+                    postgres.commit(self.pools(), commit, self.has_queues(), has_meta).await;
                 committed.inspect_err(|why| self.check_after(why))
             }),
             None => Box::pin(async move {
-                let committed = sqlite::commit(self.target(), commit).await?;
+                let committed = sqlite::commit(self.target(), commit, has_meta).await;
+                let committed = committed.inspect_err(|why| self.check_after(why))?;
                 if let Some(probe) = self.observer() {
                     probe.stored(commit.kind, &commit.events);
                 }
@@ -212,7 +216,7 @@ impl Store for SqlStore {
 
     fn waiting<'a>(&'a self, lookup: &'a Lookup) -> Stored<'a, Vec<i64>> {
         let Lookup { kind, shards, keys, ids, .. } = lookup;
-        if self.has_additions() && !keys.is_empty() {
+        if self.has_queues() && !keys.is_empty() {
             return self.list(WAITING_BY_KEY, arguments::of_lookup(lookup), Row::head);
         }
         self.list(

@@ -30,6 +30,12 @@ pub enum OpenStoreError {
     /// The store cannot read the result of a trial query.
     #[error(transparent)]
     Malformed(StoreError),
+    /// This release of Umbel is the oldest that may use the tables, and the program has an older one. Nothing was written.
+    #[error(
+        "the tables of durable actors need Umbel {0} or later, and this program has {own}; upgrade Umbel",
+        own = env!("CARGO_PKG_VERSION")
+    )]
+    NeedsRelease(String),
 }
 
 /// The state with which `umbel_commit_1` refuses a former holder. The detail is the shard.

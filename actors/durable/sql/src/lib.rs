@@ -13,8 +13,10 @@
 mod additions;
 mod arguments;
 mod calls;
+mod compat;
 mod copy;
 mod error;
+mod insertion;
 mod key_events;
 mod lease;
 mod lock;
@@ -24,6 +26,7 @@ mod postgres;
 mod projection;
 mod queues;
 mod rows;
+mod schema;
 mod search;
 mod sqlite;
 mod statement;

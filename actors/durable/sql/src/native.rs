@@ -3,10 +3,10 @@
 use futures_util::future::BoxFuture;
 use umbel_database::sqlx::{self, Connection, Execute, Executor, PgConnection, Row};
 use umbel_durable::Letter;
-use umbel_durable::store::{Posted, shard_of};
 
+use crate::insertion::Insertion;
 use crate::statement::{Argument, Route};
-use crate::store::{SqlStore, TELL_ON_POSTGRES};
+use crate::store::SqlStore;
 
 /// Returns the database and the schema in which a connection finds the tables of a store.
 const SCHEMA: &str = "SELECT format('%I.%s', current_database(), relnamespace::regnamespace)
@@ -41,15 +41,8 @@ impl SqlStore {
         connection: &'a mut PgConnection,
         letter: impl Into<Letter>,
     ) -> BoxFuture<'a, Result<(), sqlx::Error>> {
-        let store = self.clone();
-        let posted = self.posted(letter.into());
-        Box::pin(async move {
-            let Posted { kind, mail } = posted.map_err(|why| sqlx::Error::Encode(why.into()))?;
-            let shard = i64::from(shard_of(&mail.key));
-            let arguments =
-                vec![kind.into(), shard.into(), (*mail.key).into(), (*mail.message).into()];
-            store.execute_native(connection, TELL_ON_POSTGRES, arguments).await.map(drop)
-        })
+        let insertion = Insertion::of(self, letter.into());
+        Box::pin(async move { insertion?.run_native(connection).await })
     }
 
     /// Runs a statement on the store's tables, and returns the number of rows that it has changed.

@@ -55,6 +55,9 @@ const COMMIT: &str = "SELECT umbel_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, 
 const COMMIT_PACKED: &str =
     "SELECT umbel_commit_2($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12 <> 0)::text";
 
+const COMMIT_WITH_META: &str =
+    "SELECT umbel_commit_3($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12 <> 0)::text";
+
 const READ: &str = "SELECT * FROM umbel_read_1($1, $2, $3, $4, $5, $6, $7, $8, $9)";
 
 /// Confirms the read of a single caller, for a fraction of the work of a function. The range makes the planner choose
@@ -193,10 +196,11 @@ impl Postgres {
         &self,
         pools: &Pools,
         commit: &Commit,
-        has_additions: bool,
+        has_queues: bool,
+        has_meta: bool,
     ) -> Result<Committed, StoreError> {
-        let rows = if has_additions {
-            self.commit_in_parts(pools, commit).await
+        let rows = if has_queues {
+            self.commit_in_parts(pools, commit, has_meta).await
         } else {
             self.call(
                 pools,
@@ -227,6 +231,7 @@ impl Postgres {
         &self,
         pools: &Pools,
         commit: &Commit,
+        has_meta: bool,
     ) -> Result<Vec<Row>, StoreError> {
         let begun = Instant::now();
         let mut checks =
@@ -237,7 +242,7 @@ impl Postgres {
         let why = loop {
             let packs = self.escapes_until.lock().is_none_or(|it| it <= begun);
             let (sql, values) = if packs {
-                (COMMIT_PACKED, Values::Packed)
+                (if has_meta { COMMIT_WITH_META } else { COMMIT_PACKED }, Values::Packed)
             } else {
                 (COMMIT_IN_PARTS, Values::Escaped)
             };

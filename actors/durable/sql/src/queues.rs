@@ -9,10 +9,11 @@ use umbel_durable::{Store, StoreError, Which};
 
 use crate::calls::{Sql, ids};
 use crate::postgres::{POLL, SETTINGS};
+use crate::schema::META;
 use crate::search::Found;
 use crate::statement::Argument;
 use crate::store::SqlStore;
-use crate::{rows, sqlite};
+use crate::{compat, rows, sqlite};
 
 /// On PostgreSQL a repetition writes too, so that it waits for the disk and for a synchronous standby.
 const PAUSE: Sql = Sql::Change(
@@ -56,6 +57,16 @@ const SET_ERRORS: Sql = Sql::Change(
         SELECT m.n, w.value->>4 AS error FROM json_each($2) w CROSS JOIN umbel_mail m NOT INDEXED
         WHERE m.n = w.value->>2 AND m.kind = $1 AND m.due = w.value->>1 AND m.id = w.value->>3)
     UPDATE umbel_mail SET error = (SELECT error FROM new WHERE new.n = umbel_mail.n)
+    WHERE n IN (SELECT n FROM new)",
+);
+const SET_ERRORS_WITH_META: Sql = Sql::Change(
+    "SELECT umbel_errors_2($1, $2)::text",
+    "WITH new AS MATERIALIZED (
+        SELECT m.n, w.value->>4 AS error,
+            json_patch(coalesce(m.meta, '{}'), json_object('crashes', nullif(w.value->>5, 0))) AS meta
+        FROM json_each($2) w CROSS JOIN umbel_mail m NOT INDEXED
+        WHERE m.n = w.value->>2 AND m.kind = $1 AND m.due = w.value->>1 AND m.id = w.value->>3)
+    UPDATE umbel_mail SET (error, meta) = (SELECT error, nullif(meta, '{}') FROM new WHERE new.n = umbel_mail.n)
     WHERE n IN (SELECT n FROM new)",
 );
 const RETRY_IN_PLACE: Sql =
@@ -189,9 +200,12 @@ impl Queues for SqlStore {
     }
 
     fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()> {
-        let errors =
-            errors.iter().map(|(at, id, why)| (at.shard, at.due, at.n, id, why.as_deref()));
-        self.change(SET_ERRORS, vec![kind.into(), Argument::list(errors)])
+        let errors = errors.iter().map(|(at, id, why)| {
+            (at.shard, at.due, at.n, id, why.as_deref(), compat::crashes(why.as_deref()))
+        });
+        let sql = if self.has_version(META) { SET_ERRORS_WITH_META } else { SET_ERRORS };
+        let changed = self.change(sql, vec![kind.into(), Argument::list(errors)]);
+        Box::pin(async move { changed.await.inspect_err(|_| self.check_additions()) })
     }
 
     fn retry_in_place<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {

@@ -60,7 +60,11 @@ pub(crate) async fn change(
     drive(target, rows).await?.map_err(|it| error::of_sqlite(it.why))
 }
 
-pub(crate) async fn commit(target: Target<'_>, commit: &Commit) -> Result<Committed, StoreError> {
+pub(crate) async fn commit(
+    target: Target<'_>,
+    commit: &Commit,
+    has_meta: bool,
+) -> Result<Committed, StoreError> {
     let forgets = |by_name| commit.forgotten.iter().any(|it| it.name.is_some() == by_name);
     let parts = [
         (sql::CHECK_SHARDS, true),
@@ -69,7 +73,7 @@ pub(crate) async fn commit(target: Target<'_>, commit: &Commit) -> Result<Commit
         (sql::FORGET, forgets(true)),
         (sql::DELETE, forgets(false)),
         (sql::WRITE_STATES, !commit.states.is_empty()),
-        (sql::POST, !commit.mail.is_empty()),
+        (if has_meta { sql::POST_WITH_META } else { sql::POST }, !commit.mail.is_empty()),
         (sql::WRITE_RECEIPTS, !commit.receipts.is_empty()),
         (sql::WRITE_EVENTS, !commit.events.is_empty()),
     ];

@@ -1,25 +1,26 @@
 //! The handle to a database of durable actors.
 
 use std::fmt;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use umbel_actors::__private::simulation::{database_probe, is_simulated};
 use umbel_actors::Traces;
-use umbel_database::sqlx::{self, AnyConnection, Executor};
+use umbel_database::sqlx::{self, AnyConnection};
 use umbel_database::{Database, DatabaseKind, Migration};
 use umbel_durable::__private::FeedProbe;
-use umbel_durable::store::{Deployment, Posted, Read, shard_of};
-use umbel_durable::{DurableError, Letter, Store, StoreError};
+use umbel_durable::store::{Deployment, Read};
+use umbel_durable::{Letter, Store, StoreError};
 
 use crate::additions::Additions;
 use crate::arguments::Values;
 use crate::error::{self, OpenStoreError};
+use crate::insertion::Insertion;
 use crate::lock::Lock;
 use crate::pools::Pools;
 use crate::postgres::{self, Postgres};
+use crate::schema;
 use crate::search::Searches;
 use crate::sqlite;
 use crate::statement::Route;
@@ -30,6 +31,7 @@ const MODULE: &str = "umbel-durable";
 /// The connections of a shared log. The second one serves while the pool checks the first.
 const DEDICATED_CONNECTIONS: u32 = 2;
 
+/// Each release refuses a migration here that it does not know. Additions go to [`schema::STEPS`].
 const MIGRATIONS: &[Migration] = &[
     Migration::new(1, "durable actors", sqlite::SCHEMA).on_postgres(postgres::SCHEMA),
     Migration::new(
@@ -39,17 +41,6 @@ const MIGRATIONS: &[Migration] = &[
 ALTER TABLE umbel_cursor ADD COLUMN error TEXT;",
     ),
 ];
-
-/// The store has no system, so the database supplies the time. SQLite's `random()` has one state for the
-/// whole process, which a simulation cannot repeat. The id is even, because an odd one asks for a stored answer.
-const TELL_ON_SQLITE: &str = "
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, $5 & -2, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $3, $4)";
-
-pub(crate) const TELL_ON_POSTGRES: &str = "
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, uuid_hash_extended(gen_random_uuid(), 0) & -2,
-        extract(epoch FROM clock_timestamp()) * 1000, 0, $3, $4::json)";
 
 /// The store of durable actors in SQLite or PostgreSQL. Cheap to clone.
 ///
@@ -127,7 +118,9 @@ impl SqlStore {
                 DatabaseKind::Postgres => Some(Postgres::new(&database).await?),
                 _ => None,
             };
-            if let Some(&version) = database.migrate(MODULE, MIGRATIONS).await?.ahead.last() {
+            let migrated = database.migrate(MODULE, MIGRATIONS).await?;
+            schema::check_release(&database).await?;
+            if let Some(&version) = migrated.ahead.last() {
                 return Err(OpenStoreError::Newer(version));
             }
             let mut values = Values::Escaped;
@@ -190,16 +183,8 @@ impl SqlStore {
         connection: &'a mut AnyConnection,
         letter: impl Into<Letter>,
     ) -> BoxFuture<'a, Result<(), sqlx::Error>> {
-        let sql = if self.postgres().is_some() { TELL_ON_POSTGRES } else { TELL_ON_SQLITE };
-        let id = self.postgres().is_none().then(|| RandomState::new().hash_one(()).cast_signed());
-        let (route, posted) = (self.route(), self.posted(letter.into()));
-        Box::pin(async move {
-            let Posted { kind, mail } = posted.map_err(|why| sqlx::Error::Encode(why.into()))?;
-            let (key, shard) = (&*mail.key, i64::from(shard_of(&mail.key)));
-            let mut arguments = vec![kind.into(), shard.into(), key.into(), (*mail.message).into()];
-            arguments.extend(id.map(Into::into));
-            connection.execute(route.statement(sql, arguments)).await.map(drop)
-        })
+        let insertion = Insertion::of(self, letter.into());
+        Box::pin(async move { insertion?.run(connection).await })
     }
 
     /// Gives up the lock of a SQLite file, although clones of the store still exist.
@@ -224,11 +209,6 @@ impl SqlStore {
         })))
     }
 
-    /// Returns the row of a letter with the trace context of the calling code, and without an id or a time.
-    pub(crate) fn posted(&self, letter: Letter) -> Result<Posted, DurableError> {
-        letter.traced(self.traces().get()).into_posted(0, 0)
-    }
-
     pub(crate) fn traces(&self) -> &OnceLock<Arc<dyn Traces>> {
         &self.0.traces
     }
@@ -245,8 +225,20 @@ impl SqlStore {
         &self.0.searches
     }
 
-    pub(crate) fn has_additions(&self) -> bool {
-        self.0.additions.as_ref().is_some_and(Additions::is_complete)
+    pub(crate) fn has_queues(&self) -> bool {
+        self.0.additions.as_ref().is_some_and(Additions::has_queues)
+    }
+
+    /// Returns whether this store can use the [steps](schema::STEPS) up to a version. A dedicated store uses none.
+    pub(crate) fn has_version(&self, version: u32) -> bool {
+        self.0.additions.as_ref().is_some_and(|it| it.version() >= version)
+    }
+
+    /// Checks the additions after a statement that needs one has failed. A restore can remove them.
+    pub(crate) fn check_additions(&self) {
+        if let Some(additions) = &self.0.additions {
+            additions.start();
+        }
     }
 
     /// Adds the index of events by their key in the background.

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use umbel_database::sqlx::{self, AnyConnection, Executor};
 use umbel_durable::StoreError;
-use umbel_durable::store::{SHARDS, shard_of};
+use umbel_durable::store::SHARDS;
 
 use crate::calls::Sql;
+use crate::insertion::Insertion;
 use crate::statement::Argument;
 use crate::store::SqlStore;
 
@@ -24,14 +25,6 @@ const START: &str = "SELECT '[' || s.shard || ',' || coalesce(
 
 const BEGIN: &str = "INSERT INTO umbel_cursor (kind, name, cursor, missed) VALUES ($1, $2, $3, 0)
     ON CONFLICT (kind, name) DO NOTHING";
-
-const POST_ON_SQLITE: &str =
-    "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, $3, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $4, $5)";
-
-const POST_ON_POSTGRES: &str =
-    "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, $3, extract(epoch FROM clock_timestamp()) * 1000, 0, $4, $5::json)";
 
 const ADD_RECEIPT: &str = "INSERT INTO umbel_receipt (kind, key, id, digest, until, answer)
     VALUES ($1, $2, '1', $3, $4, 'null') ON CONFLICT DO NOTHING";
@@ -94,10 +87,7 @@ impl Subscription {
         key: &str,
         message: &str,
     ) -> Result<(), sqlx::Error> {
-        let sql = if self.store.postgres().is_some() { POST_ON_POSTGRES } else { POST_ON_SQLITE };
-        let shard = i64::from(shard_of(key));
-        let arguments = vec![self.kind.into(), shard.into(), id.into(), key.into(), message.into()];
-        connection.execute(self.store.route().statement(sql, arguments)).await.map(drop)
+        Insertion::new(&self.store, self.kind, id, key, message).run(connection).await
     }
 
     /// Writes the receipt of a message in the caller's transaction. Returns `false` if another one has committed it.

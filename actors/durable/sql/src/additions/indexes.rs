@@ -8,6 +8,8 @@ use tokio::time::sleep;
 use umbel_database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor, Row as _};
 use umbel_database::{Database, DatabaseKind, OperationError};
 
+use crate::compat::is_postponed;
+
 /// A table with further indexes.
 #[derive(Clone, Copy)]
 pub(super) struct Table {
@@ -42,10 +44,18 @@ const OF_MAIL: [(&str, &str, &str); 3] = [
     ),
     (
         "umbel_mail_retry",
-        "(kind, (shard * 1), key, due, n) \
-         WHERE due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR error LIKE 'postponed for %')",
-        "(kind, shard, key, due) \
-         WHERE due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR instr(error, 'postponed for ') = 1)",
+        concat!(
+            "(kind, (shard * 1), key, due, n) \
+             WHERE due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR ",
+            is_postponed!(postgres),
+            ")"
+        ),
+        concat!(
+            "(kind, shard, key, due) \
+             WHERE due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR ",
+            is_postponed!(sqlite),
+            ")"
+        ),
     ),
 ];
 

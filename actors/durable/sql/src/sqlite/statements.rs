@@ -102,6 +102,14 @@ pub(super) const POST: &str = concat!(
     " FROM json_each($8);"
 );
 
+pub(super) const POST_WITH_META: &str = concat!(
+    "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, name, repeat, error, meta, message)
+    SELECT value->>'kind', value->>'shard', value->>'due', value->>'id', value->>'sent', value->>'attempts',
+        value->>'key', value->>'name', value->>'repeat', value->>'error', value->>'meta', ",
+    value!("message"),
+    " FROM json_each($8);"
+);
+
 pub(super) const WRITE_RECEIPTS: &str = concat!(
     "INSERT INTO umbel_receipt (kind, key, id, digest, until, answer)
     SELECT $1, value->>'key', value->>'id', value->>'digest', value->>'until', ",
@@ -268,8 +276,12 @@ pub(super) const NEWEST: &str = "
 /// Expands to the retries of the shard and key of `m`.
 macro_rules! retries {
     () => {
-        " FROM umbel_mail INDEXED BY umbel_mail_retry WHERE kind = $1 AND shard = m.shard AND key = m.key
-        AND due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR instr(error, 'postponed for ') = 1) "
+        concat!(
+            " FROM umbel_mail INDEXED BY umbel_mail_retry WHERE kind = $1 AND shard = m.shard AND key = m.key
+            AND due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR ",
+            crate::compat::is_postponed!(sqlite),
+            ") "
+        )
     };
 }
 

@@ -83,6 +83,26 @@ async fn a_database_with_commits_of_version_1_opens_with_all_its_contents(site: 
     check(site, &site.open().await).await;
 }
 
+on!(sqlite, postgres: a_database_with_a_schema_of_version_1_opens_with_all_its_contents);
+async fn a_database_with_a_schema_of_version_1_opens_with_all_its_contents(site: &Site) {
+    let (script, fixture) = match site.file("") {
+        Some(_) => (
+            include_str!("../../src/sqlite/schema-1.sql"),
+            include_str!("formats/schema-1-sqlite.sql"),
+        ),
+        None => (
+            include_str!("../../src/postgres/schema-1.sql"),
+            include_str!("formats/schema-1-postgres.sql"),
+        ),
+    };
+    load_2(site).await;
+    site.execute(script).await;
+    site.execute(fixture).await;
+    let migrations = [Migration::new(1, "facts about mail", script)];
+    site.admin.migrate("umbel-durable-schema", &migrations).await.unwrap();
+    check(site, &site.open().await).await;
+}
+
 pub(crate) async fn load_2(site: &Site) {
     load_1(site).await;
     site.execute(CHANGES_2).await;

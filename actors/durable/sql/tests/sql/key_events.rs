@@ -27,6 +27,7 @@ macro_rules! pass_on {
         }
     )*};
 }
+pub(crate) use pass_on;
 
 impl Store for Plain {
     pass_on! {

@@ -1,0 +1,76 @@
+//! The statement that stores a message in a transaction of the program.
+
+use std::hash::{BuildHasher, RandomState};
+
+use umbel_database::sqlx::{self, AnyConnection, Executor, PgConnection};
+use umbel_durable::Letter;
+use umbel_durable::store::{Posted, shard_of};
+
+use crate::compat::MetaColumn;
+use crate::schema::META;
+use crate::statement::Argument;
+use crate::store::SqlStore;
+
+/// The store has no system, so the database supplies the time.
+const ON_SQLITE: &str = "
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
+    VALUES ($1, $2, 0, $3, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $4, $5)";
+
+const WITH_META_ON_SQLITE: &str = "
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, meta)
+    VALUES ($1, $2, 0, $3, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $4, $5, $6)";
+
+const ON_POSTGRES: &str = "
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
+    VALUES ($1, $2, 0, $3, extract(epoch FROM clock_timestamp()) * 1000, 0, $4, $5::json)";
+
+const WITH_META_ON_POSTGRES: &str = "
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, meta)
+    VALUES ($1, $2, 0, $3, extract(epoch FROM clock_timestamp()) * 1000, 0, $4, $5::json, $6::json)";
+
+/// The insertion of mail that is due at once.
+pub(crate) struct Insertion {
+    store: SqlStore,
+    sql: &'static str,
+    arguments: Vec<Argument>,
+}
+
+impl Insertion {
+    pub(crate) fn new(store: &SqlStore, kind: &str, id: i64, key: &str, message: &str) -> Self {
+        let meta = MetaColumn::new(message, None).filter(|_| store.has_version(META));
+        let sql = match (store.postgres(), &meta) {
+            (None, None) => ON_SQLITE,
+            (None, Some(_)) => WITH_META_ON_SQLITE,
+            (Some(_), None) => ON_POSTGRES,
+            (Some(_), Some(_)) => WITH_META_ON_POSTGRES,
+        };
+        let shard = i64::from(shard_of(key));
+        let mut arguments = vec![kind.into(), shard.into(), id.into(), key.into(), message.into()];
+        if let Some(meta) = meta {
+            let json =
+                serde_json::to_string(&meta).expect("texts and numbers can be written as JSON");
+            arguments.push(Argument::Text(json));
+        }
+        Self { store: store.clone(), sql, arguments }
+    }
+
+    /// Returns the insertion of a letter, with the trace context of the calling code.
+    pub(crate) fn of(store: &SqlStore, letter: Letter) -> Result<Self, sqlx::Error> {
+        // The id is even, because an odd one asks for a stored answer. A simulation cannot repeat SQLite's `random()`.
+        let id = RandomState::new().hash_one(()).cast_signed() & !1;
+        let posted = letter.traced(store.traces().get()).into_posted(id, 0);
+        let Posted { kind, mail } = posted.map_err(|why| sqlx::Error::Encode(why.into()))?;
+        Ok(Self::new(store, kind, id, &mail.key, &mail.message))
+    }
+
+    pub(crate) async fn run(self, connection: &mut AnyConnection) -> Result<(), sqlx::Error> {
+        let result =
+            connection.execute(self.store.route().statement(self.sql, self.arguments)).await;
+        result.map(drop).inspect_err(|_| self.store.check_additions())
+    }
+
+    pub(crate) async fn run_native(self, connection: &mut PgConnection) -> Result<(), sqlx::Error> {
+        let result = self.store.execute_native(connection, self.sql, self.arguments).await;
+        result.map(drop).inspect_err(|_| self.store.check_additions())
+    }
+}
