@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use umbel_actors::__private::inspect::durable::Reading;
+use umbel_actors::__private::inspect::durable::DurableView;
 use umbel_actors::__private::rendezvous::mixed;
 use umbel_actors::System;
 
@@ -71,30 +71,22 @@ impl Shared {
         self.inboxes.lock().keys().copied().collect()
     }
 
-    /// Returns the reading of each store of the system.
-    pub(crate) fn readings(&self) -> Vec<Reading> {
-        let views = self.system.views().into_iter();
-        views.filter_map(|(_, view)| Some(view.durable()?.read())).collect()
+    /// Returns the view of each store of the system, including this one.
+    pub(crate) fn views(&self) -> impl Iterator<Item = Arc<dyn DurableView>> {
+        self.system.views().into_iter().filter_map(|(_, view)| view.durable())
     }
 
     /// Returns whether any store of the system runs a kind.
     pub(crate) fn runs_in_system(&self, kind: &str) -> bool {
-        self.readings().iter().flat_map(|it| &it.kinds).any(|it| it.runs && it.name == kind)
+        self.views().any(|it| it.runs(kind) == Some(true))
     }
 
     /// Returns whether another `Durables` of the system has a kind, and this one does not run it.
     pub(crate) fn is_started_elsewhere(&self, kind: &str) -> bool {
-        let runs_here = self.health.runs(kind);
-        let views = self.system.views().into_iter().filter_map(|(_, view)| view.durable());
-        let others = views.filter(|it| !std::ptr::addr_eq(Arc::as_ptr(it), self));
-        let mut found = others.flat_map(|it| it.read().kinds).filter(|it| it.name == kind);
-        match runs_here {
-            Some(true) => false,
-            // Both may have started it once, so only a worker shows which store has the kind now.
-            Some(false) => found.any(|it| it.runs),
-            // Only the start of a kind sets this option. Its worker may not run yet.
-            None => found.any(|it| it.runs || it.turn_within_ms > 0),
-        }
+        let here = self.health.runs(kind);
+        let mut others = self.views().filter(|it| !std::ptr::addr_eq(Arc::as_ptr(it), self));
+        // A worker counts for more than a start, because both may have started the kind once.
+        others.any(|it| it.runs(kind) > here)
     }
 
     /// Returns the store's own queues, or the adapter while it has none.

@@ -60,7 +60,7 @@ async fn run(system: System, health: Arc<Health>, shared: Weak<Shared>) {
             let result = bounded(READ_WITHIN, Box::pin(survey)).await;
             health.conditions.lock().surveyed(began, wall, result.map_err(|it| it.to_string()));
             // All stores of a process share this gauge.
-            let outage_ms = shared.readings().iter().map(|it| it.outage_ms).max().unwrap_or(0);
+            let outage_ms = shared.views().map(|it| it.read().outage_ms).max().unwrap_or(0);
             gauge!("umbel_durable_outage_seconds").set(outage_ms as f64 / 1e3);
             (pause, exported) = (INTERVAL, export(&read(&shared), &exported));
         }

@@ -9,6 +9,9 @@ pub trait DurableView: Send + Sync {
     /// Returns the conditions, without a call of the store.
     fn read(&self) -> Reading;
 
+    /// Returns whether a kind has a worker, or `None` if it was never started on this store.
+    fn runs(&self, kind: &str) -> Option<bool>;
+
     /// Returns a page of the dead letters of a kind. The name of the first page is empty.
     fn dead<'a>(&'a self, kind: &'a str, page: &'a str) -> BoxFuture<'a, Result<Page, String>>;
 

@@ -41,6 +41,10 @@ impl DurableView for Shared {
         read(self)
     }
 
+    fn runs(&self, kind: &str) -> Option<bool> {
+        self.health.runs(kind)
+    }
+
     fn dead<'a>(&'a self, kind: &'a str, page: &'a str) -> BoxFuture<'a, Result<Page, String>> {
         Box::pin(async move {
             let listing =
