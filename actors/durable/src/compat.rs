@@ -79,7 +79,7 @@ impl Meta {
     pub fn of(message: &str, error: Option<&str>) -> Self {
         Self {
             trace: trace_of(message),
-            is_buffered: untraced(message).ends_with(BUFFERED),
+            is_buffered: is_marked(untraced(message)),
             is_postponed: is_postponed(error),
             crashes: split_crashes(error).1,
         }
@@ -137,6 +137,19 @@ impl Mail {
     pub(crate) fn error_with_crashes(&self, crashes: u8) -> Arc<str> {
         format!("{}{MARK}{crashes}", split_crashes(self.error.as_deref()).0).into()
     }
+}
+
+/// Returns whether a state or a message has the mark of a buffered value.
+pub(crate) fn is_marked(json: &str) -> bool {
+    json.ends_with(BUFFERED)
+}
+
+pub(crate) fn unmarked(json: &str) -> &str {
+    json.trim_end_matches(BUFFERED)
+}
+
+pub(crate) fn marked_if<T: AsRef<str> + From<String>>(json: T, condition: bool) -> T {
+    if condition { format!("{}{BUFFERED}", unmarked(json.as_ref())).into() } else { json }
 }
 
 fn scope_of(message: &str) -> Option<Scope> {

@@ -23,12 +23,13 @@ use umbel_actors::__private::lossless::{Issue, Issues, Null};
 use umbel_actors::__private::rendezvous::{mixed, place};
 use umbel_actors::supervision::__private::contained::{self, Contained};
 
-pub(crate) use self::buffering::unmarked;
-use self::buffering::{Watched, is_marked, marked_if};
+use self::buffering::Watched;
 use self::ignored::Ignored;
 use self::layout::{Fields, Layout};
 use self::unread::{Comparison, Copier};
 pub(crate) use self::wide::edit_as_value;
+pub(crate) use crate::compat::unmarked;
+use crate::compat::{is_marked, marked_if};
 use crate::hot::Hot;
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
 

@@ -14,26 +14,11 @@ use serde_json::value::RawValue;
 
 use super::layout::{Fields, Layout};
 
-/// The end of a marked text. Every reader of JSON skips it.
-const MARK: char = ' ';
-
 /// The number of the items for which a `Vec` first allocates room.
 const LIST_ITEMS_MIN: usize = 4;
 
 /// The number of the entries in a node of a `BTreeMap`.
 const MAP_ENTRIES_MIN: usize = 11;
-
-pub(super) fn is_marked(json: &str) -> bool {
-    json.ends_with(MARK)
-}
-
-pub(crate) fn unmarked(json: &str) -> &str {
-    json.trim_end_matches(MARK)
-}
-
-pub(super) fn marked_if<T: AsRef<str> + From<String>>(json: T, condition: bool) -> T {
-    if condition { format!("{}{MARK}", unmarked(json.as_ref())).into() } else { json }
-}
 
 /// A part of serde_json's decoder. It notes each part, and whether a type asks for a value of any type, as serde's
 /// buffer does.

@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 
 use umbel_actors::supervision::__private::contained;
 
-use super::buffering::unmarked;
 use super::difference::{self, Difference};
 use super::tree::{Edit, Edits, Node, grouped, has_same_tokens};
+use crate::compat::unmarked;
 
 /// A function that decodes a text as some type, and encodes the value again. It marks a buffered one.
 pub(super) type Copier = fn(&str) -> Result<String, String>;
