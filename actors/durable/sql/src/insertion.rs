@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
+use futures_util::future::BoxFuture;
 use umbel_database::sqlx::{self, AnyConnection, Executor, PgConnection};
 use umbel_durable::Letter;
 use umbel_durable::store::{Posted, shard_of};
@@ -27,6 +28,39 @@ const ON_POSTGRES: &str = "
 const WITH_META_ON_POSTGRES: &str = "
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, meta)
     VALUES ($1, $2, 0, $3, extract(epoch FROM clock_timestamp()) * 1000, 0, $4, $5::json, $6::json)";
+
+impl SqlStore {
+    /// Stores a message on a connection to the store's database, so that it commits with the caller's
+    /// transaction. The holder of the actor finds it within a second after that.
+    ///
+    /// ```
+    /// # use serde::{Deserialize, Serialize};
+    /// # use umbel::database::sqlx;
+    /// # use umbel::durable::{Actors, Failure, SqlStore};
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Mailer;
+    /// # #[umbel::actor(durable)]
+    /// # impl Mailer { pub fn welcome(&mut self) {} }
+    /// async fn sign_up(store: &SqlStore, mailers: &Actors<Mailer>, name: &str) -> Result<(), Failure> {
+    ///     let mut transaction = store.database().begin().await?;
+    ///     sqlx::query("INSERT INTO member VALUES ($1)").bind(name).execute(&mut *transaction).await?;
+    ///     store.tell_in(&mut transaction, mailers.get(name).welcome()).await?;
+    ///     Ok(transaction.commit().await?)
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the error of the statement, or [`sqlx::Error::Encode`] if the key or the message cannot be
+    /// stored.
+    pub fn tell_in<'a>(
+        &self,
+        connection: &'a mut AnyConnection,
+        letter: impl Into<Letter>,
+    ) -> BoxFuture<'a, Result<(), sqlx::Error>> {
+        let insertion = Insertion::of(self, letter.into());
+        Box::pin(async move { insertion?.run(connection).await })
+    }
+}
 
 /// The insertion of mail that is due at once.
 pub(crate) struct Insertion {

@@ -7,16 +7,14 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use umbel_actors::__private::simulation::{database_probe, is_simulated};
 use umbel_actors::Traces;
-use umbel_database::sqlx::{self, AnyConnection};
 use umbel_database::{Database, DatabaseKind, Migration};
 use umbel_durable::__private::FeedProbe;
 use umbel_durable::store::{Deployment, Read};
-use umbel_durable::{Letter, Store, StoreError};
+use umbel_durable::{Store, StoreError};
 
 use crate::additions::Additions;
 use crate::arguments::Values;
 use crate::error::{self, OpenStoreError};
-use crate::insertion::Insertion;
 use crate::lock::Lock;
 use crate::pools::Pools;
 use crate::postgres::{self, Postgres};
@@ -154,37 +152,6 @@ impl SqlStore {
     #[must_use]
     pub fn database(&self) -> &Database {
         &self.0.pools.shared
-    }
-
-    /// Stores a message on a connection to the store's database, so that it commits with the caller's
-    /// transaction. The holder of the actor finds it within a second after that.
-    ///
-    /// ```
-    /// # use serde::{Deserialize, Serialize};
-    /// # use umbel::database::sqlx;
-    /// # use umbel::durable::{Actors, Failure, SqlStore};
-    /// # #[derive(Default, Serialize, Deserialize)]
-    /// # struct Mailer;
-    /// # #[umbel::actor(durable)]
-    /// # impl Mailer { pub fn welcome(&mut self) {} }
-    /// async fn sign_up(store: &SqlStore, mailers: &Actors<Mailer>, name: &str) -> Result<(), Failure> {
-    ///     let mut transaction = store.database().begin().await?;
-    ///     sqlx::query("INSERT INTO member VALUES ($1)").bind(name).execute(&mut *transaction).await?;
-    ///     store.tell_in(&mut transaction, mailers.get(name).welcome()).await?;
-    ///     Ok(transaction.commit().await?)
-    /// }
-    /// ```
-    ///
-    /// # Errors
-    /// Returns the error of the statement, or [`sqlx::Error::Encode`] if the key or the message cannot be
-    /// stored.
-    pub fn tell_in<'a>(
-        &self,
-        connection: &'a mut AnyConnection,
-        letter: impl Into<Letter>,
-    ) -> BoxFuture<'a, Result<(), sqlx::Error>> {
-        let insertion = Insertion::of(self, letter.into());
-        Box::pin(async move { insertion?.run(connection).await })
     }
 
     /// Gives up the lock of a SQLite file, although clones of the store still exist.
