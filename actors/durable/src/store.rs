@@ -31,6 +31,7 @@ pub use self::key_events::{KeyEvents, KeyRead};
 #[doc(hidden)]
 pub use self::lookup::Lookup;
 pub use self::memory::{MemoryStore, Tables};
+pub use self::queues::Queues;
 pub use self::read::{Mailbox, Read, Snapshot};
 use crate::probe::{FeedProbe, Probe};
 pub use crate::rows::{
@@ -43,9 +44,6 @@ pub const LIST_BYTES: usize = 16 << 20;
 
 /// The outcome of a call of a [`Store`].
 pub type Stored<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
-
-/// The result of [`Store::queues`], which a program can only pass on. Its methods can change in any release.
-pub type QueuesRef<'a> = &'a dyn queues::Queues;
 
 /// A database for durable actors. Each call takes effect at one instant, or not at all.
 ///
@@ -131,7 +129,7 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     ///
     /// Holders then read and purge through the inner store directly. So return `None` if your wrapper changes kinds,
     /// keys or values. All commits still pass the wrapper, and that of a tell without a holder has no shards.
-    fn queues(&self) -> Option<QueuesRef<'_>> {
+    fn queues(&self) -> Option<&dyn Queues> {
         None
     }
 

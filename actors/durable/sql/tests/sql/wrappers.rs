@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use umbel::System;
 use umbel::durable::store::{
-    Backlog, Claimed, Commit, Committed, EventRows, Listing, QueuesRef, Read, SHARDS, Snapshot,
-    State, Stored, Sweep, Waiting,
+    Backlog, Claimed, Commit, Committed, EventRows, Listing, Queues, Read, SHARDS, Snapshot, State,
+    Stored, Sweep, Waiting,
 };
 use umbel::durable::{Durables, Keys, Options, SqlStore, Store, Which};
 
@@ -31,7 +31,7 @@ impl Store for Wrapper {
         survey(now: i64) -> Vec<Backlog>;
     }
 
-    fn queues(&self) -> Option<QueuesRef<'_>> {
+    fn queues(&self) -> Option<&dyn Queues> {
         self.0.queues()
     }
 }
