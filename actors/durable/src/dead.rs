@@ -6,10 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::json::unmarked;
-use crate::limits::{duration, millis};
+use crate::limits::duration;
 use crate::shared::Shared;
 use crate::store::{Listing, Place, StoreError, Stored, Waiting, Which, shards};
-use crate::trace::untraced;
 
 /// Maximum number of dead letters on a page.
 const PAGE: usize = 100;
@@ -67,10 +66,7 @@ impl<A: Durable> Actors<A> {
 
 impl Shared {
     pub(crate) fn retry<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
-        match self.store.queues() {
-            Some(queues) => queues.retry_in_place(kind, which),
-            None => self.store.retry(kind, which, millis(self.system.clock().now())),
-        }
+        self.queues().retry_in_place(kind, which)
     }
 
     pub(crate) async fn dead(
@@ -87,8 +83,8 @@ fn dead_letter(waiting: Waiting) -> DeadLetter {
     let (place, mail) = (waiting.place(), waiting.mail);
     DeadLetter {
         id: mail.id,
+        message: unmarked(mail.json()).into(),
         key: mail.key,
-        message: unmarked(untraced(&mail.message)).into(),
         name: mail.name,
         sent: UNIX_EPOCH + duration(mail.sent),
         attempts: mail.attempts,

@@ -10,9 +10,7 @@ use super::batch::{BATCH_TURNS_MAX, Done};
 use super::ending::Ending;
 use super::flights::{Call, Flight, Reply};
 use super::locks::can_leave_out;
-use super::reading::heads_of;
 use super::shard::MOVING;
-use super::suspects::unfinished;
 use super::{Engine, Note, Output};
 use crate::DurableError::{Failed, Unknown, Unreadable};
 use crate::limits::{LARGE_STATE_BYTES, reason};
@@ -36,20 +34,7 @@ impl Engine {
             (Call::Claim { stamp, .. }, Ok(Reply::Claimed(shards))) => {
                 shards.into_iter().for_each(|claimed| self.claimed(claimed, *stamp));
             }
-            (Call::Read(read, _), Ok(Reply::Read(snapshot))) => {
-                self.has_queues = false;
-                let heads = heads_of(read, snapshot);
-                if flight.is_main() {
-                    // One more read before the commit skips the keys that have filled this one.
-                    self.flights.reads_again = !heads.more.is_empty() && !self.flights.reads_again;
-                    self.flights.has_committed |= self.flights.reads_again;
-                }
-                self.was_read(read, flight, heads);
-            }
-            (Call::Read(read, _), Ok(Reply::Heads(heads))) => {
-                self.has_queues = true;
-                self.was_read(read, flight, heads);
-            }
+            (Call::Read(read, _), Ok(Reply::Heads(heads))) => self.was_read(read, flight, heads),
             (Call::Commit(commit), Ok(Reply::Done)) => self.committed(commit, flight.batch),
             (Call::Mark(errors), Ok(Reply::Done) | Err(StoreError::Rejected(_))) => {
                 self.marked(errors)
@@ -186,7 +171,7 @@ impl Engine {
             if *kind != self.profile.kind || !shard.is_open() {
                 hints.extend((mail.due == 0).then_some((*kind, number)));
             } else if mail.due <= self.now.wall {
-                self.wants_mail.insert(number);
+                self.reads.wants_mail.insert(number);
             } else {
                 shard.next_due = Some(shard.next_due.map_or(mail.due, |it| it.min(mail.due)));
                 self.timed.insert(number);
@@ -215,9 +200,9 @@ impl Engine {
         }
         if let Job::Mail(it) = &done.job
             && it.mail.due == 0
-            && self.told > 0
+            && self.order.told > 0
         {
-            self.taken.insert((done.tenure, it.mail.id), ());
+            self.order.taken.insert((done.tenure, it.mail.id), ());
         }
         let key = done.job.key().clone();
         let actor = self.activate(&key);
@@ -249,9 +234,9 @@ impl Engine {
     /// Returns the turns of a commit that had no effect to the front of the pending ones.
     fn put_back(&mut self, batch: Vec<Done>) {
         for done in self.keep_current(batch).into_iter().rev() {
-            self.pending_bytes += done.bytes();
-            self.pending_shards.insert(done.shard);
-            self.pending.push_front(done);
+            self.unsent.bytes += done.bytes();
+            self.unsent.shards.insert(done.shard);
+            self.unsent.pending.push_front(done);
         }
     }
 
@@ -310,7 +295,7 @@ impl Engine {
             self.activate(&key).put_back(job);
         }
         // A suspect must not keep its room while it waits behind mail that needs that room.
-        if self.activate(&key).letters().any(|it| unfinished(&it.mail) > 0) {
+        if self.activate(&key).letters().any(|it| it.mail.crashes() > 0) {
             self.drop_letters(&key);
         }
         // The caller of the same tell may have stored it, so its receipt is read once more.
@@ -336,12 +321,12 @@ impl Engine {
 
     /// Drops mail from the memory, without a read before the next poll.
     fn lose_mail(&mut self, done: Done, why: &str) {
-        let wants_mail = self.wants_mail;
+        let wants_mail = self.reads.wants_mail;
         if let Some(mut mail) = done.failure {
             (mail.error, mail.due) = (Some(why.into()), self.now.wall);
             self.note(Note::Failed(*mail));
         }
         self.settle(done.job, Outcome::Later(String::new()));
-        self.wants_mail = wants_mail;
+        self.reads.wants_mail = wants_mail;
     }
 }

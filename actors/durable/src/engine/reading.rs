@@ -1,6 +1,6 @@
 //! The read of states, receipts and mail, which also checks the stamps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::{Engine, Load};
 use crate::probe::Safeguard;
 use crate::request::Outcome;
 use crate::store::queues::{ALL_KEYS, Heads, Share, merged};
-use crate::store::{LIST_BYTES, Mailbox, Read, SHARDS, Snapshot, Waiting, shard_of, shards};
+use crate::store::{Mailbox, Read, SHARDS, Waiting, shard_of, shards};
 
 /// The number of states and receipts from which a read takes no further actor.
 const ROWS: usize = 1000;
@@ -30,15 +30,29 @@ const ACTOR_MAIL_BYTES: usize = 64 << 10;
 /// The number of actors that wait for a free turn from which no further mail is read.
 const READY_MAX: usize = 1024;
 
+/// The rows that the next reads must bring.
+#[derive(Default)]
+pub(super) struct Reads {
+    pub(super) wants_mail: ShardSet,
+    /// True if the holder must learn of pauses, even if it has no room for mail.
+    pub(super) wants_pauses: bool,
+    /// The actors that need their state or a receipt.
+    pub(super) unread: VecDeque<Arc<str>>,
+    /// True if the last read has come from the store's own queues.
+    pub(super) has_queues: bool,
+    /// True if a full read of a plain store is followed by a second one.
+    is_repeated: bool,
+}
+
 impl Engine {
     /// Returns the next read, if anything needs one.
     pub(super) fn plan_read(&mut self) -> Option<Flight> {
         let mut read = self.empty_read();
         let only_pauses = self.wants_only_pauses();
         // A read beside a commit misses the pauses in that one's shards.
-        self.wants_pauses &= self.flights.main().next().is_some();
+        self.reads.wants_pauses &= self.flights.main().next().is_some();
         let wanted = match self.has_room() {
-            true => self.wants_mail,
+            true => self.reads.wants_mail,
             false if only_pauses => ShardSet::ALL,
             false => ShardSet::default(),
         };
@@ -53,7 +67,7 @@ impl Engine {
             }
             // A claim is always followed by a read.
             if takes_mail && !only_pauses || shard.held.is_none() {
-                self.wants_mail.remove(number);
+                self.reads.wants_mail.remove(number);
             }
         }
         let stamps = read.mail.iter().copied().collect();
@@ -80,11 +94,11 @@ impl Engine {
     }
 
     pub(super) fn wants_only_pauses(&self) -> bool {
-        self.wants_pauses && !self.has_room()
+        self.reads.wants_pauses && !self.has_room()
     }
 
     fn has_room(&self) -> bool {
-        !self.letters.is_full() && self.ready.with_mail() < READY_MAX
+        !self.letters.is_full() && self.turns.ready.with_mail() < READY_MAX
     }
 
     fn empty_read(&self) -> Read {
@@ -100,7 +114,7 @@ impl Engine {
             batch.iter().for_each(|done| stamps.insert(done.shard));
             let rows = |read: &Read| read.states.len() + read.receipts.len();
             while rows(&read) < ROWS
-                && let Some(key) = self.unread.pop_front()
+                && let Some(key) = self.reads.unread.pop_front()
             {
                 let Some(actor) = self.actor(&key).filter(|it| it.is_unread) else { continue };
                 actor.is_unread = false;
@@ -149,9 +163,15 @@ impl Engine {
         &mut self,
         read: &Read,
         flight: Flight,
-        Heads { snapshot, more, paused }: Heads,
+        Heads { snapshot, more, paused, is_plain }: Heads,
     ) {
-        let complete = snapshot.mail.len().saturating_sub(usize::from(is_cut(&snapshot)));
+        self.reads.has_queues = !is_plain;
+        if is_plain && flight.is_main() {
+            // One more read before the commit skips the keys that have filled this one.
+            self.reads.is_repeated = !more.is_empty() && !self.reads.is_repeated;
+            self.flights.has_committed |= self.reads.is_repeated;
+        }
+        let complete = snapshot.mail.len().saturating_sub(usize::from(snapshot.is_cut()));
         let mut is_valid = [false; SHARDS];
         for (number, stamp) in read.stamps.iter().copied().zip(snapshot.stamps) {
             let Some(held) = self.shards[usize::from(number)].held else { continue };
@@ -186,7 +206,7 @@ impl Engine {
         }
         for number in more {
             if !self.shards[usize::from(number)].defers_mail() {
-                self.wants_mail.insert(number);
+                self.reads.wants_mail.insert(number);
             }
         }
         self.drop_paused(&paused.into_iter().collect());
@@ -229,7 +249,7 @@ impl Engine {
         mail.retain(|it| self.shards[usize::from(number)].takes_mail_of(&it.mail.key));
         // The store still has the reminders that a pending turn forgets.
         if mail.iter().any(|it| it.mail.name.is_some()) && !self.omits(Safeguard::DropsForgotten) {
-            let pending = self.pending.iter().filter(|it| it.shard == number);
+            let pending = self.unsent.pending.iter().filter(|it| it.shard == number);
             for done in pending.filter(|it| !it.effects.forgotten.is_empty()) {
                 mail.retain(|it| it.mail.key != *done.job.key() || !done.effects.forgets(&it.mail));
             }
@@ -251,32 +271,4 @@ impl Engine {
             self.advance(&key);
         }
     }
-}
-
-/// Returns the read of a store without queues, less the mail that unread mail may have to precede.
-pub(super) fn heads_of(read: &Read, mut snapshot: Snapshot) -> Heads {
-    if is_cut(&snapshot) && snapshot.mail.len() > 1 {
-        // The last shard has had only the rest of the room. It is read again.
-        snapshot.mail.pop();
-    }
-    let (is_cut, mut more) = (is_cut(&snapshot), Vec::new());
-    for (number, Mailbox { timed, plain, .. }) in read.mail.iter().zip(&mut snapshot.mail) {
-        let end = |list: &[Waiting], is_cut| {
-            list.last().filter(|_| is_cut || list.len() >= read.mail_max).map(|it| it.mail.time())
-        };
-        let (last_due, last_sent) = (end(timed, false), end(plain, is_cut));
-        more.extend((is_cut || last_due.or(last_sent).is_some()).then_some(*number));
-        let is_early = |it: &&Waiting| last_due.is_none_or(|due| it.mail.sent <= due);
-        plain.truncate(plain.iter().take_while(is_early).count());
-        if let Some(sent) = last_sent.filter(|_| !plain.is_empty()) {
-            timed.retain(|it| it.mail.due < sent);
-        }
-    }
-    Heads { snapshot, more, paused: Vec::new() }
-}
-
-/// Returns whether the mail has ended early, because of its length.
-fn is_cut(snapshot: &Snapshot) -> bool {
-    let lists = snapshot.mail.iter().flat_map(|it| it.timed.iter().chain(&it.plain));
-    lists.map(|it| it.mail.message.len()).sum::<usize>() >= LIST_BYTES
 }

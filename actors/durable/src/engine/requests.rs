@@ -8,7 +8,7 @@ use super::actor::{Asked, Job};
 use super::shard::MOVING;
 use super::{Engine, Output};
 use crate::probe::Step;
-use crate::request::{ACTOR_IS_FULL, BEHIND_TELLS, Caller, NODE_IS_FULL, Outcome, Request, Scope};
+use crate::request::{ACTOR_IS_FULL, BEHIND_TELLS, Caller, NODE_IS_FULL, Outcome, Request};
 use crate::store::{shard_of, shards};
 
 /// Maximum number and length of the requests of one actor, so that a slow actor leaves room for the others.
@@ -25,11 +25,11 @@ impl Engine {
     /// Takes a request. Unless its turn has begun by `until`, its caller then learns that it is not handled.
     pub(crate) fn request(&mut self, mut request: Request, until: Instant, caller: Caller) {
         let tenure = self.shards[usize::from(shard_of(&request.key))].tenure;
-        request.after = request.after.filter(|id| self.taken.get(&(tenure, *id)).is_none());
+        request.after = request.after.filter(|id| self.order.taken.get(&(tenure, *id)).is_none());
         if let Some(why) = self.refusal(&request) {
             return self.outputs.push(Output::Answer(caller, Outcome::Later(why.into())));
         }
-        if let Some(scope) = Scope::of(&request.message) {
+        if let Some(scope) = request.erases {
             self.requests.add(&request.message);
             let asked = Asked { request, until, caller, unsought: None, was_rejected: false };
             return self.begin_erasure(Job::Request(asked), scope);
@@ -41,9 +41,9 @@ impl Engine {
         let unsought = request.after;
         if unsought.is_some() {
             let number = shard_of(&key);
-            self.wants_lookup.insert(number);
+            self.order.wants_lookup.insert(number);
             if self.shards[usize::from(number)].defers_mail() {
-                self.wants_mail.insert(number);
+                self.reads.wants_mail.insert(number);
             }
         }
         self.activate(&key).push(Job::Request(Asked {
@@ -56,11 +56,11 @@ impl Engine {
         self.advance(&key);
     }
 
-    fn refusal(&self, Request { key, after, message, .. }: &Request) -> Option<&'static str> {
+    fn refusal(&self, Request { key, after, erases, .. }: &Request) -> Option<&'static str> {
         let shard = &self.shards[usize::from(shard_of(key))];
         let actor = shard.actors.get(key);
         let load = actor.map(|actor| &actor.requests);
-        if !shard.is_open() || shard.held.is_none() && Scope::of(message).is_some() {
+        if !shard.is_open() || shard.held.is_none() && erases.is_some() {
             Some(MOVING)
         } else if load
             .is_some_and(|it| it.count >= ACTOR_REQUESTS_MAX || it.bytes >= ACTOR_BYTES_MAX)
