@@ -5,6 +5,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::event::{Event, Failure, Host, Probe, Serial, Time};
+use crate::nodes::Reports;
+use crate::reporting::LEASE_LOST;
 
 /// A probe works again only if it goes on working for this long.
 const STEADY: Duration = Duration::from_secs(2);
@@ -54,8 +56,10 @@ pub(crate) enum Harm {
     LostLease,
 }
 
-impl History {
-    pub(crate) fn add(&mut self, (host, process): (Host, u32), at: Time, event: Event) {
+impl Reports for History {
+    type Event = Event;
+
+    fn add(&mut self, (host, process): (Host, u32), at: Time, event: Event) {
         match event {
             Event::Ready(id) => {
                 self.incarnations.insert(id, host);
@@ -97,6 +101,19 @@ impl History {
         }
     }
 
+    fn log(&mut self, (host, process): (Host, u32), at: Time, line: &str) {
+        if line.contains(LEASE_LOST) {
+            self.add((host, process), at, Event::LeaseLost);
+        }
+        self.timeline.push((at, host, line.to_owned()));
+    }
+
+    fn violate(&mut self, _: Time, violation: String) {
+        self.disorder.push(violation);
+    }
+}
+
+impl History {
     /// Notes that the trial stops the process of a host.
     pub(crate) fn stop(&mut self, host: Host, at: Time) {
         self.absences.push((host, at..Time::MAX));

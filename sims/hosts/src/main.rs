@@ -3,17 +3,18 @@
 //! `trial` has the faults, `network` and `cluster` carry them out, and `node` is the program on each
 //! host. `history` collects what the nodes report, and `verdict` judges it.
 //!
-//! `moves` has the trials of restarts and scaling, which need no namespaces. Both kinds use `homes`
-//! and `process`.
+//! `moves` has the trials of restarts and scaling, which need no namespaces. Both kinds use `nodes`,
+//! `reporting` and `table`.
 
 mod cluster;
 mod event;
 mod history;
-mod homes;
 mod moves;
 mod network;
 mod node;
-mod process;
+mod nodes;
+mod reporting;
+mod table;
 mod trial;
 mod verdict;
 
@@ -23,18 +24,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use umbel::actors::Signal;
 
 use crate::cluster::Programs;
 use crate::event::{Host, now};
 use crate::network::Network;
+use crate::table::{Row, TIMELINE_MAX, print_timeline, run_each};
 use crate::trial::{Run, Settings, Trial};
 use crate::verdict::Verdict;
 
 type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
-
-/// Maximum number of violations that a failed trial prints, and of lines of its timeline.
-const VIOLATIONS_MAX: usize = 20;
-const TIMELINE_MAX: usize = 200;
 
 /// Runs five nodes in network namespaces, under faults of the kernel's network
 ///
@@ -94,23 +93,9 @@ async fn main() -> ExitCode {
 async fn until_interrupted(trials: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
     tokio::select! {
         biased;
-        signal = interrupted() => signal.map(|()| ExitCode::from(130)),
+        signal = Signal::next() => Ok(signal.map(|_| ExitCode::from(130))?),
         ended = trials => ended,
     }
-}
-
-async fn interrupted() -> Result<()> {
-    #[cfg(unix)]
-    {
-        use tokio::signal::unix::{SignalKind, signal};
-        let mut terminate = signal(SignalKind::terminate())?;
-        tokio::select! {
-            _ = terminate.recv() => Ok(()),
-            interrupt = tokio::signal::ctrl_c() => Ok(interrupt?),
-        }
-    }
-    #[cfg(not(unix))]
-    Ok(tokio::signal::ctrl_c().await?)
 }
 
 async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
@@ -127,19 +112,7 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
         trials.extend(Trial::value_variants());
         trials.retain(|trial| *trial != Trial::Upgrade || settings.old.is_some());
     }
-    let (mut rows, mut status) = (Vec::new(), ExitCode::SUCCESS);
-    for trial in trials {
-        let value = trial.to_possible_value().expect("every trial has a name");
-        println!("{}: {}", value.get_name(), value.get_help().expect("and a comment"));
-        let (verdict, recovery) = run(trial, &settings, arguments).await?;
-        if !verdict.violations.is_empty() {
-            status = ExitCode::FAILURE;
-        }
-        rows.push(row(value.get_name(), &verdict, recovery));
-        println!();
-    }
-    print_table(COLUMNS, &rows);
-    Ok(status)
+    run_each(trials, COLUMNS, async |trial| run(trial, &settings, arguments).await).await
 }
 
 fn own_folder() -> Result<PathBuf> {
@@ -155,37 +128,27 @@ fn programs(directory: PathBuf, version: &'static str) -> Result<Programs> {
     Ok(Programs { directory, version })
 }
 
-/// Runs one trial, and returns its verdict and the time until everything worked again.
-async fn run(
-    trial: Trial,
-    settings: &Settings,
-    arguments: &Arguments,
-) -> Result<(Verdict, Option<Duration>)> {
+async fn run(trial: Trial, settings: &Settings, arguments: &Arguments) -> Result<Row<8>> {
     let created = now();
     let mut run = Run::create(settings).await?;
     let carried_out = run.carry_out(trial).await;
     let period = run.began.unwrap_or(created)..now();
-    let mut history = run.cluster.end().await;
+    let mut history = run.cluster.nodes.end().await;
     let mut verdict = Verdict::of(&history, &run.leeway, &period);
     verdict.violations.splice(..0, carried_out.err().map(|why| why.to_string()));
 
     if arguments.timeline || !verdict.violations.is_empty() {
         history.timeline.retain(|(at, ..)| period.contains(at));
         history.timeline.sort_by_key(|(at, ..)| *at);
-        let lines = if arguments.timeline { usize::MAX } else { TIMELINE_MAX };
-        for (at, host, text) in history.timeline.iter().take(lines) {
-            println!("  {:7.2} {host} {text}", (*at - period.start).as_secs_f64());
+        if !arguments.timeline {
+            history.timeline.truncate(TIMELINE_MAX);
         }
+        print_timeline(&history.timeline, period.start);
     }
-    for violation in verdict.violations.iter().take(VIOLATIONS_MAX) {
-        println!("  VIOLATED: {violation}");
-    }
-    Ok((verdict, run.recovery))
+    Ok(Row { cells: cells(&verdict, run.recovery), violations: verdict.violations })
 }
 
-const COLUMNS: [&str; 10] = [
-    "trial",
-    "result",
+const COLUMNS: [&str; 8] = [
     "works again",
     "answered",
     "failed",
@@ -196,15 +159,13 @@ const COLUMNS: [&str; 10] = [
     "lag",
 ];
 
-fn row(name: &str, verdict: &Verdict, recovery: Option<Duration>) -> [String; 10] {
+fn cells(verdict: &Verdict, recovery: Option<Duration>) -> [String; 8] {
     let seconds = |time: Duration| format!("{:.1} s", time.as_secs_f64());
     let hosts = |hosts: &BTreeSet<Host>| {
         let names: Vec<_> = hosts.iter().map(Host::to_string).collect();
         if names.is_empty() { "-".to_owned() } else { names.join(",") }
     };
     [
-        name.to_owned(),
-        if verdict.violations.is_empty() { "held" } else { "FAILED" }.to_owned(),
         recovery.map_or("-".to_owned(), seconds),
         verdict.acknowledged.to_string(),
         verdict.failed.to_string(),
@@ -214,14 +175,4 @@ fn row(name: &str, verdict: &Verdict, recovery: Option<Duration>) -> [String; 10
         hosts(&verdict.lost_lease),
         seconds(verdict.lag),
     ]
-}
-
-fn print_table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) {
-    let head = columns.map(str::to_owned);
-    let rows = || [&head].into_iter().chain(rows);
-    let width = |column: usize| rows().map(|row| row[column].len()).max().unwrap_or(0);
-    for row in rows() {
-        let cells = row.iter().enumerate().map(|(at, cell)| format!("{cell:0$}  ", width(at)));
-        println!("{}", cells.collect::<String>().trim_end());
-    }
 }

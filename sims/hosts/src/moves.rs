@@ -24,7 +24,8 @@ use self::fleet::{Fleet, Load};
 use self::ledger::Balance;
 use self::trial::Trial;
 use crate::event::now;
-use crate::{Result, TIMELINE_MAX, VIOLATIONS_MAX, own_folder, print_table, programs};
+use crate::table::{Row, TIMELINE_MAX, print_timeline, run_each};
+use crate::{Result, own_folder, programs};
 
 /// Restarts, adds and removes nodes under load, and counts what is lost
 ///
@@ -63,9 +64,7 @@ pub(crate) struct Arguments {
     timeline: bool,
 }
 
-const COLUMNS: [&str; 11] = [
-    "trial",
-    "result",
+const COLUMNS: [&str; 9] = [
     "acknowledged",
     "failed",
     "states moved",
@@ -83,34 +82,22 @@ pub(crate) async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
         trials.extend(Trial::value_variants());
         trials.retain(|trial| *trial != Trial::Upgrade || arguments.old.is_some());
     }
-    let (mut rows, mut status) = (Vec::new(), ExitCode::SUCCESS);
-    for trial in trials {
-        let value = trial.to_possible_value().expect("every trial has a name");
-        println!("{}: {}", value.get_name(), value.get_help().expect("and a comment"));
-        let balance = run(trial, arguments).await?;
-        if !balance.violations.is_empty() {
-            status = ExitCode::FAILURE;
-        }
-        rows.push(row(value.get_name(), &balance));
-        println!();
-    }
-    print_table(COLUMNS, &rows);
-    Ok(status)
+    run_each(trials, COLUMNS, async |trial| run(trial, arguments).await).await
 }
 
-async fn run(trial: Trial, arguments: &Arguments) -> Result<Balance> {
+async fn run(trial: Trial, arguments: &Arguments) -> Result<Row<9>> {
     let new = programs(own_folder()?, "new")?;
     let old = arguments.old.clone().map(|old| programs(old, "old")).transpose()?;
     let load = Load {
         callers: arguments.callers,
         sync_ms: arguments.sync_ms,
-        // On earlier releases, moving entities that ask each other can block until their deadlines.
+        // A killed node does not report the open asks of its accounts, so the ledger would count them as doubled.
         transfers: !matches!(trial, Trial::Upgrade | Trial::Faults),
         postgres: arguments.postgres.clone().filter(|_| trial == Trial::Faults),
         shared_log: arguments.shared_log && trial == Trial::Faults,
         processor: (trial == Trial::Overload).then(first_processor).transpose()?,
     };
-    let mut fleet = Fleet::create(&new, load).await?;
+    let mut fleet = Fleet::create(load)?;
     let began = now();
     let carried_out = match (trial, &old) {
         (Trial::Restarts, _) => {
@@ -137,14 +124,9 @@ async fn run(trial: Trial, arguments: &Arguments) -> Result<Balance> {
             lines = &lines[harm.saturating_sub(TIMELINE_MAX / 2)..];
             lines = &lines[..lines.len().min(TIMELINE_MAX)];
         }
-        for (at, host, text) in lines {
-            println!("  {:7.2} {host} {text}", at.saturating_sub(began).as_secs_f64());
-        }
+        print_timeline(lines, began);
     }
-    for violation in balance.violations.iter().take(VIOLATIONS_MAX) {
-        println!("  VIOLATED: {violation}");
-    }
-    Ok(balance)
+    Ok(Row { cells: cells(&balance), violations: balance.violations })
 }
 
 /// Returns a processor on which this process may run.
@@ -155,10 +137,8 @@ fn first_processor() -> Result<u32> {
     Ok(first.ok_or("the kernel lists no processor")?.parse()?)
 }
 
-fn row(name: &str, balance: &Balance) -> [String; 11] {
+fn cells(balance: &Balance) -> [String; 9] {
     [
-        name.to_owned(),
-        if balance.violations.is_empty() { "held" } else { "FAILED" }.to_owned(),
         balance.acknowledged.to_string(),
         balance.failed.to_string(),
         balance.states_moved.to_string(),

@@ -1,7 +1,6 @@
 //! The program on each host. It uses only released API, so that it also builds with an old Umbel.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,15 +8,14 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use umbel::actors::storage::DirStorage;
 use umbel::cluster::{ClusterDirectory, MemberChange};
 use umbel::ownership::Ownership;
 use umbel::services::{self, Handle, Method, Methods, Service, ServiceHost, ServiceManager};
 use umbel::{Actor, ActorResult, Address, AskError, Context, Message, Node, Reply};
 
+use crate::Result;
 use crate::event::{Event, Failure, Host, Order, Probe, Serial, now};
-use crate::process::{self, report};
-use crate::{Result, homes};
+use crate::reporting::{Identity, attach, report, watch_lag};
 
 /// Each host has its own network, so all use the same port.
 const PORT: u16 = 7000;
@@ -29,12 +27,9 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Args)]
 pub(crate) struct NodeArguments {
-    host: u8,
+    #[command(flatten)]
+    identity: Identity,
     ip: String,
-    /// A number that no other process of the trial has.
-    process: u32,
-    /// The directory with the host's certificate and its disk.
-    directory: PathBuf,
     /// The version of the program.
     release: String,
     /// The pause between two asks of one peer.
@@ -135,12 +130,13 @@ impl Rounds {
 /// Runs a node until it is ordered to leave, or until its standard input ends.
 pub(crate) async fn run(arguments: NodeArguments) -> Result<()> {
     let (orders, mut load) = watch::channel(Load::default());
-    let me = Host(arguments.host);
-    process::attach(move |order| orders.send_modify(|load| load.obey(me, order)));
+    let identity = arguments.identity;
+    let me = identity.host();
+    attach(move |order| orders.send_modify(|load| load.obey(me, order)))?;
 
     let seeds = Host::SEEDS.into_iter().filter(|seed| *seed != me);
-    let node = Node::builder()
-        .credentials(homes::credentials(&arguments.directory, me)?)
+    let node = identity
+        .node()?
         .version(arguments.release)
         .listen(format!("0.0.0.0:{PORT}"))
         .advertise(format!("{}:{PORT}", arguments.ip))
@@ -168,7 +164,7 @@ pub(crate) async fn run(arguments: NodeArguments) -> Result<()> {
     };
     let ownership = Ownership::builder(&node)
         .voters(Host::ALL.map(|host| host.to_string()))
-        .storage(Arc::new(DirStorage::open(homes::disk(&arguments.directory)).await?))
+        .storage(Arc::new(identity.disk().await?))
         .start()
         .await?;
     let singleton = ownership.singleton("singleton", || Worker).await?;
@@ -178,7 +174,7 @@ pub(crate) async fn run(arguments: NodeArguments) -> Result<()> {
     report(&Event::Ready(format!("{:?}", node.id())));
 
     let rounds = |probe, pause| Rounds {
-        last: Serial { process: arguments.process, probe, number: 0 },
+        last: Serial { process: identity.process, probe, number: 0 },
         pause,
         load: load.clone(),
     };
@@ -187,7 +183,7 @@ pub(crate) async fn run(arguments: NodeArguments) -> Result<()> {
         tasks.spawn(ask_peer(node.clone(), peer, rounds(Probe::Ask(peer), pause)));
     }
     tasks.spawn(ask_singleton(singleton, rounds(Probe::Singleton, PAUSE)));
-    tasks.spawn(process::watch_lag(Event::Lag));
+    tasks.spawn(watch_lag(Event::Lag));
     tasks.spawn(watch_leader(ownership.clone()));
     let (service, mut calls) = (services.service("pinged"), rounds(Probe::Service, PAUSE));
     tasks.spawn(async move {

@@ -84,7 +84,7 @@ pub(crate) struct Run<'a> {
 
 impl<'a> Run<'a> {
     pub(crate) async fn create(settings: &'a Settings) -> Result<Self> {
-        let cluster = Cluster::create(&settings.new).await?;
+        let cluster = Cluster::create().await?;
         Ok(Self { cluster, leeway: Leeway::default(), began: None, recovery: None, settings })
     }
 
@@ -194,8 +194,8 @@ impl<'a> Run<'a> {
             self.cluster.start(host, &host.ip(), programs)?;
         }
         self.cluster.all_work(now(), START_WITHIN).await?;
-        let leader = self.cluster.until(START_WITHIN, async |cluster| {
-            Ok(cluster.history.lock().leader().ok_or("the voters name no common leader")?)
+        let leader = self.cluster.nodes.until(START_WITHIN, async |nodes| {
+            Ok(nodes.reports().leader().ok_or("the voters name no common leader")?)
         });
         let leader = leader.await?;
         println!("  all five nodes work, and {leader} leads the voters");
@@ -254,8 +254,8 @@ impl<'a> Run<'a> {
     async fn find_lane(&mut self, (a, b): (Host, Host), bytes: usize) -> Result<Ports> {
         let before = self.cluster.network.connections(a, b).await?;
         self.cluster.order(a, Order::Pad(b, bytes)).await?;
-        let found = self.cluster.until(RECOVER_WITHIN, async |cluster| {
-            let mut all = cluster.network.connections(a, b).await?.into_iter();
+        let found = self.cluster.nodes.until(RECOVER_WITHIN, async |_| {
+            let mut all = self.cluster.network.connections(a, b).await?.into_iter();
             // The first large message can take the data lane, while the bulk lane opens.
             let enough = |ports: &Ports| before.get(ports).unwrap_or(&0) + 3 * bytes as u64;
             let found = all.find(|(ports, sent)| *sent > enough(ports));
@@ -289,16 +289,16 @@ impl<'a> Run<'a> {
         for host in Host::ALL {
             self.cluster.order(host, Order::Rest).await?;
         }
-        let rests = self.cluster.until(RECOVER_WITHIN, async |cluster| {
-            let history = cluster.history.lock();
+        let rests = self.cluster.nodes.until(RECOVER_WITHIN, async |nodes| {
+            let history = nodes.reports();
             let last = history.attempts.values().filter_map(|all| Some(all.last()?.ended)).max();
             let is_quiet = last.is_none_or(|last| now() > last + Duration::from_secs(1));
             Ok(is_quiet.then_some(()).ok_or("the nodes still send")?)
         });
         rests.await?;
         let since = self.forget((a, b), lane).await?;
-        let replaced = self.cluster.until(RECOVER_WITHIN, async |cluster| {
-            let all = cluster.network.connections(a, b).await?;
+        let replaced = self.cluster.nodes.until(RECOVER_WITHIN, async |_| {
+            let all = self.cluster.network.connections(a, b).await?;
             let is_replaced = !all.contains_key(&lane) && all.len() >= 2;
             Ok(is_replaced.then_some(()).ok_or("the idle lane has not been replaced")?)
         });

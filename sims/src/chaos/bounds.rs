@@ -43,9 +43,6 @@ pub(super) const GOODBYE: Duration = Duration::from_secs(5);
 /// Maximum time until the tasks that a node has aborted are gone.
 pub(super) const TASKS_GONE_WITHIN: Duration = Duration::from_secs(5);
 
-/// Maximum length of a line from a process.
-pub(super) const LINE_BYTES_MAX: u64 = 4 << 20;
-
 /// Maximum number of lines of all processes that wait to be judged. Further lines wait in the
 /// pipes, and then the processes wait, too.
 pub(super) const LINES_WAITING_MAX: usize = 1024;

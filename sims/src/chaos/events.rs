@@ -41,13 +41,6 @@ pub(super) enum Order {
     Leave,
 }
 
-/// Returns the line for a message, with its end.
-pub(super) fn line(what: &impl Serialize) -> Vec<u8> {
-    let mut line = serde_json::to_vec(what).expect("what is told has names for keys");
-    line.push(b'\n');
-    line
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,7 +53,7 @@ mod tests {
             NodeEvent::Asked { number: 7, trouble: None },
         ];
         for one in told {
-            let line = line(&one);
+            let line = umbel_harness::json_line(&one);
             assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
             assert_eq!(serde_json::from_slice::<NodeEvent>(&line).expect("it was written so"), one);
         }

@@ -5,12 +5,11 @@ use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use rustix::process::Signal;
+use umbel_harness::Process;
 use umbel_protocol::NodeId;
 
 use super::bounds::{DROWSY_AFTER, LAST_LINES, TICK};
 use super::events::Order;
-use super::processes::Process;
 use crate::standing::Standing;
 
 /// A machine of a run: its process, if one is running, and its last known state. Times are counted
@@ -18,6 +17,8 @@ use crate::standing::Standing;
 #[derive(Default)]
 pub(super) struct Machine {
     process: Option<Process>,
+    /// The number of that process in the run.
+    number: u32,
     /// The incarnation of its node.
     node: Option<NodeId>,
     standing: Option<Standing>,
@@ -55,9 +56,9 @@ impl Machine {
         Self { up_at: Some(Duration::ZERO), ..Self::default() }
     }
 
-    pub(super) fn start(&mut self, process: Process, now: Duration) {
+    pub(super) fn start(&mut self, number: u32, process: Process, now: Duration) {
         let last = std::mem::take(&mut self.last);
-        *self = Self { process: Some(process), awake_since: now, last, ..Self::default() };
+        *self = Self { process: Some(process), number, awake_since: now, last, ..Self::default() };
     }
 
     /// Returns whether a process must be started now.
@@ -67,15 +68,11 @@ impl Machine {
 
     /// Returns whether the process of this number is running on the machine.
     pub(super) fn runs(&self, number: u32) -> bool {
-        self.process.as_ref().is_some_and(|process| process.number == number)
+        self.is_up() && self.number == number
     }
 
     pub(super) fn is_up(&self) -> bool {
         self.process.is_some()
-    }
-
-    pub(super) fn process_id(&self) -> Option<u32> {
-        self.process.as_ref().and_then(Process::id)
     }
 
     /// Returns whether the node is about to end by itself.
@@ -133,11 +130,11 @@ impl Machine {
 
     /// Kills the process. Returns `false` if none is running that was not killed yet.
     pub(super) fn kill(&mut self, down_for: Duration) -> bool {
-        let Some(process) = &self.process else { return false };
+        let Some(process) = &mut self.process else { return false };
         if self.end == End::Killed {
             return false;
         }
-        process.signal(Signal::KILL);
+        process.kill();
         (self.end, self.down_for, self.pause) = (End::Killed, down_for, None);
         true
     }
@@ -147,15 +144,15 @@ impl Machine {
         if self.standing.is_none() || self.end != End::NotAsked {
             return false;
         }
-        let Some(process) = &mut self.process else { return false };
-        process.order(&Order::Leave).await;
+        self.order(&Order::Leave).await;
         (self.end, self.down_for) = (End::Leaves, down_for);
         true
     }
 
     pub(super) async fn order(&mut self, order: &Order) {
         if let Some(process) = &mut self.process {
-            process.order(order).await;
+            // An error means that the process has ended, which is about to be reported.
+            let _ = process.order(order).await;
         }
     }
 
@@ -174,7 +171,7 @@ impl Machine {
         if self.end == End::Killed || self.pause.is_some() {
             return false;
         }
-        process.signal(Signal::STOP);
+        process.pause();
         self.pause = Some(pause);
         true
     }
@@ -189,7 +186,11 @@ impl Machine {
         if let Pause::Turns { turn, next, is_stopped, .. } = pause
             && *next <= now
         {
-            process.signal(if *is_stopped { Signal::CONT } else { Signal::STOP });
+            if *is_stopped {
+                process.resume();
+            } else {
+                process.pause();
+            }
             *next = now + if *is_stopped { TICK } else { *turn };
             *is_stopped = !*is_stopped;
         }
@@ -198,7 +199,7 @@ impl Machine {
     /// Ends the pause of the process.
     pub(super) fn go_on(&mut self, now: Duration) {
         if let (Some(process), Some(_)) = (&self.process, self.pause.take()) {
-            process.signal(Signal::CONT);
+            process.resume();
             self.awake_since = now;
         }
     }
@@ -220,7 +221,7 @@ impl Machine {
         now: Duration,
     ) -> io::Result<(Option<NodeId>, End, Option<ExitStatus>)> {
         let status = match &mut self.process {
-            Some(process) => Some(process.ended().await?),
+            Some(process) => Some(process.wait().await?),
             None => None,
         };
         (self.process, self.standing, self.pause) = (None, None, None);
@@ -230,8 +231,9 @@ impl Machine {
 
     /// Kills the process if it is running, and waits for its end.
     pub(super) async fn dismiss(&mut self) {
-        if let Some(process) = self.process.take() {
-            process.end().await;
+        if let Some(mut process) = self.process.take() {
+            process.kill();
+            let _ = process.wait().await;
         }
     }
 }

@@ -1,9 +1,7 @@
 //! One node in a process of its own, which the run starts.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, BufRead, Write};
-use std::os::fd::AsFd;
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -18,11 +16,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use umbel_actors::System;
-use umbel_cluster::{CertsError, Credentials, Node};
+use umbel_cluster::{CertsError, Node};
+use umbel_harness::node::{attach, credentials, report};
 use umbel_protocol::NodeName;
 
 use super::bounds::{GOODBYE, TASKS_GONE_WITHIN, TELLS_EVERY, TICK};
-use super::events::{NodeEvent, Order, line};
+use super::events::{NodeEvent, Order};
 use super::owned::Owned;
 use super::transport::ProxiedTransport;
 use crate::record::Record;
@@ -56,8 +55,6 @@ pub struct NodeArgs {
 pub(super) struct NodePlan {
     /// The number of its machine.
     pub(super) machine: usize,
-    /// The process that starts the node. The node ends with it.
-    pub(super) parent: u32,
     /// The seed of its system.
     pub(super) seed: u64,
     /// The directory of its credentials. The node removes it after reading them.
@@ -102,7 +99,6 @@ impl NodeArgs {
     /// Runs a node until it is told to leave, or until the process of the run has ended.
     #[must_use]
     pub fn run(self) -> ExitCode {
-        end_with(self.plan.parent);
         // The run keeps the last lines of each node.
         if std::env::var_os("RUST_LOG").is_some() {
             tracing_subscriber::fmt().with_ansi(false).with_writer(io::stderr).init();
@@ -118,81 +114,41 @@ impl NodeArgs {
     }
 }
 
-/// Tells the kernel to kill this process when its parent ends, even while this process is stopped.
-#[cfg(target_os = "linux")]
-fn end_with(parent: u32) {
-    use rustix::process::{Signal, getppid, set_parent_process_death_signal};
-    let set = set_parent_process_death_signal(Some(Signal::KILL));
-    let is_there =
-        getppid().is_some_and(|now| now.as_raw_nonzero().get().cast_unsigned() == parent);
-    if set.is_err() || !is_there {
-        std::process::exit(1);
-    }
-}
-
-/// On other platforms, the end of the standard input must suffice.
-#[cfg(not(target_os = "linux"))]
-fn end_with(_: u32) {}
-
-/// Reports to the run on the standard output.
-#[derive(Clone)]
-struct Reporter(Arc<Mutex<Output>>);
-
-struct Output {
-    file: File,
-    /// The number of written lines.
-    lines: u64,
-}
+/// A writer of reports to the run, with the number of those that it has written.
+#[derive(Clone, Default)]
+struct Reporter(Arc<Mutex<u64>>);
 
 impl Reporter {
-    /// # Errors
-    /// Returns an error if there is no standard output.
-    fn new() -> io::Result<Self> {
-        // `stdout` is not used, because it splits long lines into several writes.
-        let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        Ok(Self(Arc::new(Mutex::new(Output { file, lines: 0 }))))
-    }
-
     /// Writes a report, and returns when it is written. The run reads all the time. What it does
     /// not receive cannot be judged.
     fn report(&self, event: &NodeEvent) {
-        self.0.lock().write(event);
+        let mut written = self.0.lock();
+        report(event);
+        *written += 1;
     }
 
     /// Reports what `look` returns, unless another report was written since the start of `look`. A
     /// state must not be older than the record before it. Returns `false` if nothing was written.
     fn report_at_once(&self, look: impl FnOnce() -> NodeEvent) -> bool {
-        let before = self.0.lock().lines;
+        let before = *self.0.lock();
         let event = look();
-        let mut output = self.0.lock();
-        let at_once = output.lines == before;
+        let mut written = self.0.lock();
+        let at_once = *written == before;
         if at_once {
-            output.write(&event);
+            report(&event);
+            *written += 1;
         }
         at_once
     }
 }
 
-impl Output {
-    fn write(&mut self, event: &NodeEvent) {
-        if self.file.write_all(&line(event)).is_err() {
-            // The run has closed the pipe.
-            std::process::exit(1);
-        }
-        self.lines += 1;
-    }
-}
-
 async fn be(plan: NodePlan) -> Result<(), NodeError> {
     let (orders, mut ordered) = mpsc::channel(ORDERS_WAITING_MAX);
-    std::thread::Builder::new().name("orders".to_owned()).spawn(move || hear(&orders))?;
-    let reporter = Reporter::new()?;
+    // An error means that this process is about to end.
+    attach(move |order: Order| _ = orders.blocking_send(order))?;
+    let reporter = Reporter::default();
     let me = name(plan.machine);
-    let credentials = Credentials::load(
-        plan.credentials.join(format!("{me}.pem")),
-        plan.credentials.join(format!("{me}-key.pem")),
-        plan.credentials.join("ca.pem"),
-    )?;
+    let credentials = credentials(me.as_str(), &plan.credentials)?;
     // A key that is nowhere on the disk cannot be left there.
     std::fs::remove_dir_all(&plan.credentials)?;
 
@@ -249,18 +205,6 @@ async fn be(plan: NodePlan) -> Result<(), NodeError> {
     let left = remaining(TASKS_GONE_WITHIN).await;
     recorder.record(Record::Left { node: node.id(), tasks: left });
     Ok(())
-}
-
-/// Receives orders on a thread of its own, so that a hanging task cannot keep this process alive
-/// when the run has ended.
-fn hear(orders: &mpsc::Sender<Order>) {
-    for line in io::stdin().lock().lines().map_while(Result::ok) {
-        if let Ok(order) = serde_json::from_str(&line) {
-            // An error means that this process is about to end.
-            let _ = orders.blocking_send(order);
-        }
-    }
-    std::process::exit(1);
 }
 
 async fn stand(node: Node, machine: usize, reporter: Reporter) {

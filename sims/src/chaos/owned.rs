@@ -15,8 +15,8 @@ use tokio::process::Command;
 use umbel_actors::storage::DirStorage;
 use umbel_cluster::Node;
 use umbel_grants::Command as Decision;
+use umbel_harness::json_line;
 
-use super::events::line;
 use crate::scenarios::ownership::{Application, Event, History, Process, Stage};
 
 /// The name of the pipe in the directory of a run.
@@ -95,7 +95,7 @@ impl Owned {
         let stage = Stage::new(process, move |event| match event {
             Event::Note(note) => eprintln!("{note}"),
             // A write fails only after the end of the run, which ends this process.
-            event => drop((&pipe).write_all(&line(&(process, event)))),
+            event => drop((&pipe).write_all(&json_line(&(process, event)))),
         });
         let disk = directory.join(format!("disk-{}", process.0));
         std::fs::create_dir_all(&disk)?;

@@ -289,10 +289,11 @@ impl Run {
 
     fn start(&mut self, number: usize) -> Result<(), ProcessError> {
         let calm = matches!(self.phase, Phase::Recovery(_));
-        let process = self.processes.start(number, &self.proxies, calm, self.plan.owned)?;
-        self.machines[number].start(process, self.now);
+        let (process_number, process) =
+            self.processes.start(number, &self.proxies, calm, self.plan.owned)?;
+        let (me, id) = (name(number), process.id().unwrap_or_default());
+        self.machines[number].start(process_number, process, self.now);
         self.tally.processes += 1;
-        let (me, id) = (name(number), self.machines[number].process_id().unwrap_or_default());
         Ok(self.screen.say(self.now, &format!("{me} is started as process {id}"))?)
     }
 

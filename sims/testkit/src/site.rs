@@ -10,11 +10,10 @@ use std::time::Duration;
 use std::{env, thread};
 
 use reqwest::Client;
-use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
+use rustix::process::Signal;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
-use umbel_cluster::{Authority, IssueOptions, Overwrite};
+use umbel_harness::{Folder, send_signal};
 
 use crate::{skip, until};
 
@@ -26,7 +25,7 @@ pub const TOKEN: &str = "the-token-of-this-test";
 
 /// The folder and the database of one deployment. A failed test prints the ends of its logs.
 pub struct Site {
-    folder: TempDir,
+    folder: Folder,
     pub database: String,
     pub processes: usize,
     pub http: Client,
@@ -35,16 +34,13 @@ pub struct Site {
 impl Site {
     /// Prepares three processes of the application `name` on PostgreSQL, or else one on SQLite.
     pub fn new(name: &str, postgres: Option<&str>) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = Folder::create(&env::temp_dir(), name).unwrap();
         let sqlite = format!("sqlite:{}/{name}.db", folder.path().display());
         let http =
             Client::builder().no_proxy().pool_max_idle_per_host(0).timeout(LONG).build().unwrap();
         let processes = if postgres.is_some() { 3 } else { 1 };
         let site =
             Self { folder, database: postgres.map_or(sqlite, String::from), processes, http };
-        let authority =
-            Authority::load_or_create(site.folder.path().join("ca"), name.parse().unwrap())
-                .unwrap();
         let mut proxy = include_str!("site/haproxy.cfg").to_owned();
         for number in 0..processes {
             let node = format!("n{number}");
@@ -59,8 +55,7 @@ impl Site {
                 settings += "[app]\nshutdown_within = '110s'\n";
             }
             if processes > 1 {
-                let issued = authority.issue(&node.parse().unwrap(), &IssueOptions::new()).unwrap();
-                issued.save(home.join("certificates"), Overwrite::Refuse).unwrap();
+                site.folder.issue(&node, &home.join("certificates")).unwrap();
                 settings += &format!(
                     "[cluster]\ncertificates = 'certificates'\nnode = '{node}'\nlisten = '127.0.0.1:0'\n"
                 );
@@ -86,7 +81,7 @@ impl Site {
         let log =
             File::options().create(true).append(true).open(self.folder.path().join(log)).unwrap();
         let mut command = Command::new(program);
-        command.current_dir(&self.folder).kill_on_drop(true);
+        command.current_dir(self.folder.path()).kill_on_drop(true);
         command.stdout(log.try_clone().unwrap()).stderr(log);
         command
     }
@@ -138,7 +133,7 @@ impl Drop for Site {
                     println!("{log}: {line}");
                 }
             }
-            self.folder.disable_cleanup(true);
+            self.folder.keep();
             println!("the whole logs are in {}", self.folder.path().display());
         }
     }
@@ -146,7 +141,7 @@ impl Drop for Site {
 
 /// Sends a signal, and expects a clean exit.
 pub async fn stop(child: &mut Child, signal: Signal) {
-    kill_process(Pid::from_raw(child.id().unwrap().cast_signed()).unwrap(), signal).unwrap();
+    send_signal(child, signal);
     let status = timeout(LONG, child.wait()).await.unwrap().unwrap();
     assert!(status.success(), "after {signal:?}, a process has ended with {status}");
 }

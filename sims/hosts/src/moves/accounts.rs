@@ -11,7 +11,7 @@ use umbel::{AskError, Message, Reply};
 use super::event::{Event, Receipt};
 use crate::Result;
 use crate::event::{Failure, Time, now};
-use crate::process::report;
+use crate::reporting::report;
 
 pub(super) const ACCOUNTS: u32 = 4_000;
 pub(super) const SHARDS: u16 = 64;

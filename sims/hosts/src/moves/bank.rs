@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,18 +10,18 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{RwLock, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use umbel::actors::storage::DirStorage;
 use umbel::durable::{SqlStore, StoreLog};
 use umbel::ownership::Ownership;
-use umbel::{Actor, ActorResult, Address, Context, Message, Node, Reply};
+use umbel::{Actor, ActorResult, Address, Context, Message, Reply};
 
 use super::accounts::{ACCOUNTS, Accounts, attempt};
 use super::disk::SlowDisk;
 use super::event::{Event, Order, Receipt, View};
 use super::{durables, overload};
-use crate::event::{Host, Time};
-use crate::process::{self, POLL, report};
-use crate::{Result, homes};
+use crate::Result;
+use crate::event::Time;
+use crate::nodes::POLL;
+use crate::reporting::{Identity, attach, report, watch_lag};
 
 pub(super) const LEAVE_WITHIN: Duration = Duration::from_secs(30);
 /// The pause between two requests of one caller.
@@ -32,11 +31,8 @@ const AUDITORS: u32 = 200;
 
 #[derive(Args)]
 pub(crate) struct BankArguments {
-    host: u8,
-    /// A number that no other process of the trial has.
-    process: u32,
-    /// The directory with the host's certificate and its disk.
-    directory: PathBuf,
+    #[command(flatten)]
+    identity: Identity,
     listen: String,
     #[arg(long)]
     seed: Vec<String>,
@@ -75,13 +71,13 @@ impl Actor for Teller {
 
 /// Runs a node until it is ordered to leave, or until its standard input ends.
 pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
-    let BankArguments { host, process, directory, callers, transfers, .. } = arguments;
+    let BankArguments { identity, callers, transfers, .. } = arguments;
+    let process = identity.process;
     let (obey, mut orders) = mpsc::unbounded_channel();
-    process::attach(move |order: Order| _ = obey.send(order));
-    let node = Node::builder().credentials(homes::credentials(&directory, Host(host))?);
-    let node = node.listen(arguments.listen).join(arguments.seed).start().await?;
+    attach(move |order: Order| _ = obey.send(order))?;
+    let node = identity.node()?.listen(arguments.listen).join(arguments.seed).start().await?;
     report(&Event::Listens(node.address().ok_or("the node does not listen")?));
-    let inner = DirStorage::open(homes::disk(&directory)).await?;
+    let inner = identity.disk().await?;
     let disk = Arc::new(SlowDisk { inner, delay: Duration::from_millis(arguments.sync_ms) });
     let store = match &arguments.postgres {
         Some(url) => Some(SqlStore::open(url).await?),
@@ -106,7 +102,7 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
         tasks.spawn(call_accounts(accounts.clone(), open.clone(), (process, caller), transfers));
     }
     tasks.spawn(call_teller(teller, open.clone()));
-    tasks.spawn(process::watch_lag(Event::Lag));
+    tasks.spawn(watch_lag(Event::Lag));
     tasks.spawn(watch_view(ownership, accounts.clone()));
     loop {
         match orders.recv().await {

@@ -14,7 +14,7 @@ use umbel::ownership::Ownership;
 use super::event::Event;
 use crate::Result;
 use crate::event::now;
-use crate::process::report;
+use crate::reporting::report;
 
 /// The number of actors of each kind. The keys of the printers follow those of the counters.
 const KEYS: u32 = 8;

@@ -1,22 +1,20 @@
 //! The processes of a trial of moves, on loopback addresses.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::process::Command;
 use tokio::time::sleep;
+use umbel_harness::Process;
 
 use super::accounts::SHARDS;
 use super::bank::LEAVE_WITHIN;
-use super::event::{Event, Order, View};
+use super::event::{Order, View};
 use super::ledger::{Ledger, Progress};
 use crate::Result;
 use crate::cluster::Programs;
-use crate::event::{Host, Time, now};
-use crate::homes::Homes;
-use crate::process::{POLL, Processes};
+use crate::event::{Host, now};
+use crate::nodes::Nodes;
 
 const HOSTS_MAX: u8 = 10;
 /// The time for each step of a trial. It has room for a busy machine.
@@ -42,10 +40,7 @@ pub(super) struct Fleet {
     members: BTreeMap<Host, Member>,
     /// The address of each host that has run. A host keeps it when it restarts.
     addresses: BTreeMap<Host, String>,
-    started: u32,
-    ledger: Arc<Mutex<Ledger>>,
-    processes: Processes,
-    homes: Homes,
+    nodes: Nodes<Ledger>,
 }
 
 struct Member {
@@ -55,11 +50,10 @@ struct Member {
 
 impl Fleet {
     /// Creates the certificates, and starts no node yet.
-    pub(super) async fn create(programs: &Programs, load: Load) -> Result<Self> {
-        let hosts = (1..=HOSTS_MAX).map(Host);
-        let homes = Homes::create(&std::env::temp_dir(), programs, hosts).await?;
-        let (first_voters, members, addresses, ledger, processes) = Default::default();
-        Ok(Self { load, first_voters, members, addresses, started: 0, ledger, processes, homes })
+    pub(super) fn create(load: Load) -> Result<Self> {
+        let nodes = Nodes::create(&std::env::temp_dir(), (1..=HOSTS_MAX).map(Host))?;
+        let (first_voters, members, addresses) = Default::default();
+        Ok(Self { load, first_voters, members, addresses, nodes })
     }
 
     /// Starts the first voters.
@@ -87,8 +81,8 @@ impl Fleet {
     pub(super) async fn leave(&mut self, host: Host) -> Result<()> {
         self.rest(host).await?;
         self.note(host, "is ordered to leave");
-        self.processes.order(host, Order::Leave).await?;
-        self.processes.left(host, 2 * LEAVE_WITHIN).await?;
+        self.nodes.order(host, Order::Leave).await?;
+        self.nodes.left(host, 2 * LEAVE_WITHIN).await?;
         self.note(host, "has left");
         Ok(())
     }
@@ -101,8 +95,8 @@ impl Fleet {
         self.audit().await?;
         let member = self.rest(host).await?;
         self.note(host, "is killed");
-        self.ledger.lock().kill(member.number, now());
-        self.processes.kill(host).await?;
+        self.nodes.reports().kill(member.number, now());
+        self.nodes.kill(host).await?;
         let has_all = |view: &View| {
             !view.shards.contains_key(&host.to_string())
                 && view.shards.values().sum::<u16>() == SHARDS
@@ -118,13 +112,15 @@ impl Fleet {
         self.audit().await?;
         for (host, member) in &self.members {
             if hosts.contains(host) || 2 * hosts.len() > self.members.len() {
-                self.ledger.lock().kill(member.number, now());
+                self.nodes.reports().kill(member.number, now());
             }
         }
-        for signal in ["STOP", "CONT"] {
+        for (step, apply) in
+            [("is paused", Process::pause as fn(&Process)), ("resumes", Process::resume)]
+        {
             for &host in hosts {
-                self.note(host, &format!("gets SIG{signal}"));
-                self.processes.signal(host, signal).await?;
+                self.note(host, step);
+                apply(self.nodes.process(host)?);
             }
             sleep(PAUSE).await;
         }
@@ -139,17 +135,17 @@ impl Fleet {
             self.until_node(host, "reach the singleton", |it| (it.served > since).then_some(()))
                 .await?;
         }
-        self.ledger.lock().recover(now());
+        self.nodes.reports().recover(now());
         Ok(())
     }
 
     /// Overloads all nodes. Requests may fail until [`Self::close`], but no state and no lease may be lost.
     pub(super) async fn overload(&mut self, time: Duration) -> Result<()> {
         self.audit().await?;
-        self.ledger.lock().overload(now());
+        self.nodes.reports().overload(now());
         for host in self.hosts() {
             self.note(host, "is overloaded");
-            self.processes.order(host, Order::Compute(time)).await?;
+            self.nodes.order(host, Order::Compute(time)).await?;
         }
         sleep(time).await;
         Ok(())
@@ -182,14 +178,13 @@ impl Fleet {
             let member = self.rest(host).await?;
             self.members.insert(host, member);
         }
-        self.ledger.lock().recover(now());
+        self.nodes.reports().recover(now());
         self.audit().await
     }
 
     /// Kills all nodes, and returns all that they have reported.
     pub(super) async fn end(self) -> Ledger {
-        self.processes.end().await;
-        std::mem::take(&mut self.ledger.lock())
+        self.nodes.end().await
     }
 
     pub(super) fn hosts(&self) -> Vec<Host> {
@@ -202,15 +197,13 @@ impl Fleet {
     }
 
     fn spawn(&mut self, host: Host, programs: &Programs) -> Result<()> {
-        self.started += 1;
-        let number = self.started;
         let program = programs.directory.join("umbel-hosts");
         let mut command = Command::new(&program);
         if let Some(processor) = self.load.processor {
             command = Command::new("taskset");
             command.args(["--cpu-list", &processor.to_string()]).arg(program);
         }
-        command.args(["bank", &host.0.to_string(), &number.to_string()]).arg(self.homes.of(host));
+        command.arg("bank");
         command.arg(self.addresses.get(&host).cloned().unwrap_or_else(|| first_address(host)));
         command.args(self.members.keys().map(|peer| format!("--seed={}", self.addresses[peer])));
         command.args(self.first_voters.iter().map(|voter| format!("--voter={voter}")));
@@ -218,22 +211,7 @@ impl Fleet {
         command.args([format!("--callers={callers}"), format!("--sync-ms={sync_ms}")]);
         command.args(transfers.then_some("--transfers"));
         command.args(self.load.postgres.iter().map(|url| format!("--postgres={url}")));
-        let (events, logs) = (self.ledger.clone(), self.ledger.clone());
-        let is_excused = programs.directory.iter().any(|folder| folder == "0ac809c");
-        let on_event = move |line: String| match serde_json::from_str::<(Time, _)>(&line) {
-            // A node of 0ac809c finishes a durable turn after its own pause, without a check of its lease.
-            Ok((at, Event::Printed { key, during }))
-                if is_excused && during.start + PAUSE <= during.end =>
-            {
-                let start = Event::Printed { key, during: during.start..during.start };
-                events.lock().add((host, number), at, start);
-            }
-            Ok((at, event)) => events.lock().add((host, number), at, event),
-            Err(why) => events.lock().violate(now(), format!("{host} printed `{line}`: {why}")),
-        };
-        let on_log = move |line: String| logs.lock().log((host, number), now(), line.trim());
-        let command = self.homes.enter(host, &mut command);
-        self.processes.start(host, command, on_event, on_log)?;
+        let number = self.nodes.start(host, &mut command)?;
         self.members.insert(host, Member { number, version: programs.version });
         self.note(host, &format!("is started with the {} build", programs.version));
         Ok(())
@@ -241,19 +219,19 @@ impl Fleet {
 
     /// Waits until the callers of a node have their answers, and takes it out of the fleet.
     async fn rest(&mut self, host: Host) -> Result<Member> {
-        self.processes.order(host, Order::Rest).await?;
+        self.nodes.order(host, Order::Rest).await?;
         self.until_node(host, "finish its requests", |it| it.rests.then_some(())).await?;
         Ok(self.members.remove(&host).expect("it has taken an order"))
     }
 
     async fn audit(&mut self) -> Result<()> {
         let (host, since) = (*self.members.keys().next().ok_or("no node runs")?, now());
-        self.processes.order(host, Order::Audit).await?;
+        self.nodes.order(host, Order::Audit).await?;
         self.until_node(host, "ask all accounts", |it| (it.audited > since).then_some(())).await
     }
 
     fn note(&self, host: Host, text: &str) {
-        self.ledger.lock().timeline.push((now(), host, text.to_owned()));
+        self.nodes.reports().timeline.push((now(), host, text.to_owned()));
     }
 
     async fn until_node<T>(
@@ -262,40 +240,27 @@ impl Fleet {
         step: &str,
         done: impl Fn(&Progress) -> Option<T>,
     ) -> Result<T> {
-        self.until(|fleet, ledger| {
-            let progress = ledger.progress.get(&fleet.members[&host].number);
-            progress.and_then(&done).ok_or_else(|| format!("{host} did not {step}"))
-        })
-        .await
+        let found = self.nodes.until(STEP_WITHIN, async |nodes| {
+            let ledger = nodes.reports();
+            let progress = ledger.progress.get(&self.members[&host].number);
+            progress.and_then(&done).ok_or_else(|| format!("{host} did not {step}").into())
+        });
+        found.await
     }
 
     /// Waits until all nodes have the same view, and it meets a condition.
     async fn until_all(&mut self, otherwise: &str, holds: impl Fn(&View) -> bool) -> Result<View> {
-        self.until(|fleet, ledger| {
+        let found = self.nodes.until(STEP_WITHIN, async |nodes| {
+            let ledger = nodes.reports();
             let view = |member: &Member| ledger.progress.get(&member.number)?.view.as_ref();
-            let mut views: Vec<_> = fleet.members.values().map(view).collect();
+            let mut views: Vec<_> = self.members.values().map(view).collect();
             views.dedup();
             match views[..] {
                 [Some(view)] if holds(view) => Ok(view.clone()),
-                _ => Err(format!("{otherwise}: {views:?}")),
+                _ => Err(format!("{otherwise}: {views:?}").into()),
             }
-        })
-        .await
-    }
-
-    async fn until<T>(&mut self, done: impl Fn(&Self, &Ledger) -> Result<T, String>) -> Result<T> {
-        let deadline = now() + STEP_WITHIN;
-        loop {
-            self.processes.check()?;
-            let outcome = done(self, &self.ledger.lock());
-            match outcome {
-                Ok(value) => return Ok(value),
-                Err(why) if now() > deadline => {
-                    return Err(format!("after {STEP_WITHIN:?}, {why}").into());
-                }
-                Err(_) => sleep(POLL).await,
-            }
-        }
+        });
+        found.await
     }
 }
 

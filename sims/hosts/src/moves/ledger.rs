@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use super::event::{Event, Receipt, View};
 use crate::event::{Failure, Host, Time};
-use crate::process::LEASE_LOST;
+use crate::nodes::Reports;
+use crate::reporting::LEASE_LOST;
 
 #[derive(Default)]
 pub(super) struct Ledger {
@@ -75,8 +76,10 @@ pub(super) struct Balance {
     pub(super) lag: Duration,
 }
 
-impl Ledger {
-    pub(super) fn add(&mut self, (host, process): (Host, u32), at: Time, event: Event) {
+impl Reports for Ledger {
+    type Event = Event;
+
+    fn add(&mut self, (host, process): (Host, u32), at: Time, event: Event) {
         let progress = self.progress.entry(process).or_default();
         match event {
             Event::Listens(address) => progress.address = Some(address),
@@ -128,7 +131,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn log(&mut self, (host, process): (Host, u32), at: Time, line: &str) {
+    fn log(&mut self, (host, process): (Host, u32), at: Time, line: &str) {
         let is_planned = self.kills.get(&process).is_some_and(|outage| outage.contains(&at));
         if line.contains(LEASE_LOST) && !is_planned {
             self.findings.leases_lost += 1;
@@ -137,11 +140,13 @@ impl Ledger {
         self.timeline.push((at, host, line.to_owned()));
     }
 
-    pub(super) fn violate(&mut self, at: Time, violation: String) {
+    fn violate(&mut self, at: Time, violation: String) {
         self.harmed.get_or_insert(at);
         self.findings.violations.push(violation);
     }
+}
 
+impl Ledger {
     /// Notes that the trial kills a process. Requests may fail until [`Self::recover`].
     pub(super) fn kill(&mut self, process: u32, at: Time) {
         self.kills.insert(process, at..Time::MAX);

@@ -1,5 +1,6 @@
 use super::*;
 use crate::event::{Event, Failure, Serial};
+use crate::nodes::Reports;
 
 const A: Host = Host(1);
 const B: Host = Host(2);

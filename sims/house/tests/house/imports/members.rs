@@ -44,6 +44,7 @@ pub(super) const ALL: &[&str] = &[
     "umbel-examples",
     "shop",
     "umbel-sims",
+    "umbel-harness",
     TESTKIT,
 ];
 
@@ -472,9 +473,16 @@ pub(super) const TABLE: &[Member] = &[
         others: None,
     },
     Member {
+        name: "umbel-harness",
+        folder: "sims/harness",
+        ours: &["umbel-cluster"],
+        ours_in_tests: &[],
+        others: None,
+    },
+    Member {
         name: "umbel-hosts",
         folder: "sims/hosts",
-        ours: &["umbel"],
+        ours: &["umbel", "umbel-harness"],
         ours_in_tests: &[],
         others: None,
     },
@@ -489,6 +497,7 @@ pub(super) const TABLE: &[Member] = &[
         name: TESTKIT,
         folder: "sims/testkit",
         ours: &[
+            "umbel-harness",
             "umbel-supervision",
             "umbel-actors",
             "umbel-services",

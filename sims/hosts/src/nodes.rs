@@ -1,0 +1,153 @@
+//! The running nodes of a trial, with their directories and all that they report.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::process::Command;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use umbel_harness::{Folder, Process};
+
+use crate::Result;
+use crate::event::{Host, Time, now};
+
+/// The name of the voter's directory in a node's home.
+pub(crate) const DISK: &str = "disk";
+/// The pause between two checks of a condition.
+pub(crate) const POLL: Duration = Duration::from_millis(200);
+const NO_PROCESS: &str = "the host has no process";
+
+/// The running nodes of a trial. Dropping it kills them, and removes their directories.
+pub(crate) struct Nodes<R> {
+    reports: Arc<Mutex<R>>,
+    processes: BTreeMap<Host, Process>,
+    started: u32,
+    readers: JoinSet<()>,
+    folder: Folder,
+}
+
+/// A collection of the nodes' reports. Each comes from a host and the number of its process.
+pub(crate) trait Reports: Default + Send + 'static {
+    type Event: DeserializeOwned + Send;
+
+    fn add(&mut self, from: (Host, u32), at: Time, event: Self::Event);
+    fn log(&mut self, from: (Host, u32), at: Time, line: &str);
+    fn violate(&mut self, at: Time, violation: String);
+}
+
+impl<R: Reports> Nodes<R> {
+    /// Creates a home with a certificate and a disk for each host, below `parent`. Starts no node yet.
+    pub(crate) fn create(parent: &Path, hosts: impl IntoIterator<Item = Host>) -> Result<Self> {
+        let nodes = Self {
+            reports: Arc::default(),
+            processes: BTreeMap::new(),
+            started: 0,
+            readers: JoinSet::new(),
+            folder: Folder::create(parent, "trial")?,
+        };
+        for host in hosts {
+            nodes.folder.issue(&host.to_string(), &nodes.home(host))?;
+            std::fs::create_dir(nodes.home(host).join(DISK))?;
+        }
+        Ok(nodes)
+    }
+
+    pub(crate) fn reports(&self) -> MutexGuard<'_, R> {
+        self.reports.lock()
+    }
+
+    /// Lets a command see the observer of one host, and no other node of this machine.
+    pub(crate) fn enter<'a>(&self, host: Host, command: &'a mut Command) -> &'a mut Command {
+        let run = self.home(host).join("run");
+        command.env("UMBEL_RUN_DIR", &run).env("UMBEL_STATE_DIR", &run)
+    }
+
+    /// Starts a node with the arguments of its [`Identity`](crate::reporting::Identity). Returns the number of its process.
+    pub(crate) fn start(&mut self, host: Host, command: &mut Command) -> Result<u32> {
+        self.started += 1;
+        let number = self.started;
+        command.args([format!("--host={}", host.0), format!("--process={number}")]);
+        command.arg("--home").arg(self.home(host));
+        let (process, mut events, mut log) = Process::start(self.enter(host, command))?;
+        self.processes.insert(host, process);
+        let reports = self.reports.clone();
+        self.readers.spawn(async move {
+            while let Some(event) = events.event().await {
+                match event {
+                    Ok((at, event)) => reports.lock().add((host, number), at, event),
+                    Err(why) => reports.lock().violate(now(), format!("{host} printed {why}")),
+                }
+            }
+        });
+        let reports = self.reports.clone();
+        self.readers.spawn(async move {
+            while let Some(line) = log.text().await {
+                reports.lock().log((host, number), now(), line.trim());
+            }
+        });
+        Ok(number)
+    }
+
+    pub(crate) fn process(&mut self, host: Host) -> Result<&mut Process> {
+        Ok(self.processes.get_mut(&host).ok_or(NO_PROCESS)?)
+    }
+
+    pub(crate) async fn order(&mut self, host: Host, order: impl Serialize) -> Result<()> {
+        Ok(self.process(host)?.order(&order).await?)
+    }
+
+    pub(crate) async fn kill(&mut self, host: Host) -> Result<()> {
+        let mut process = self.processes.remove(&host).ok_or(NO_PROCESS)?;
+        process.kill();
+        process.wait().await?;
+        Ok(())
+    }
+
+    /// Waits for the end of a node that was ordered to leave.
+    pub(crate) async fn left(&mut self, host: Host, limit: Duration) -> Result<()> {
+        let mut process = self.processes.remove(&host).ok_or(NO_PROCESS)?;
+        match timeout(limit, process.wait()).await {
+            Ok(Ok(status)) if status.success() => Ok(()),
+            ended => Err(format!("{host} did not leave in order: {ended:?}").into()),
+        }
+    }
+
+    /// Waits until `condition` returns a value. Fails with its last error after `limit`, and at once if a node ends.
+    pub(crate) async fn until<T>(
+        &mut self,
+        limit: Duration,
+        mut condition: impl AsyncFnMut(&Self) -> Result<T>,
+    ) -> Result<T> {
+        let deadline = now() + limit;
+        loop {
+            for (host, process) in &mut self.processes {
+                if let Some(status) = process.try_wait()? {
+                    return Err(format!("{host} ended by itself, with {status}").into());
+                }
+            }
+            match condition(self).await {
+                Ok(value) => return Ok(value),
+                Err(why) if now() > deadline => {
+                    return Err(format!("after {limit:?}, {why}").into());
+                }
+                Err(_) => sleep(POLL).await,
+            }
+        }
+    }
+
+    /// Kills all nodes, and returns all that they have reported.
+    pub(crate) async fn end(mut self) -> R {
+        self.processes.clear();
+        self.readers.join_all().await;
+        std::mem::take(&mut self.reports.lock())
+    }
+
+    fn home(&self, host: Host) -> PathBuf {
+        self.folder.path().join(host.to_string())
+    }
+}
