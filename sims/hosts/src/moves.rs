@@ -2,6 +2,7 @@
 //!
 //! `trial` has the operations, `fleet` carries them out, and `bank` is the program of each node, with
 //! its `accounts`, its `durables` and a slow `disk`. `ledger` counts what the nodes report.
+//! `mail` writes and checks the stored messages of the `recipients`.
 
 mod accounts;
 mod bank;
@@ -10,7 +11,9 @@ mod durables;
 mod event;
 mod fleet;
 mod ledger;
+mod mail;
 mod overload;
+mod recipients;
 mod trial;
 
 use std::path::PathBuf;
@@ -33,7 +36,7 @@ use crate::{Result, own_folder, programs};
 /// Status: 0 nothing was lost, 1 something was, 2 the trials cannot run, 130 ended by a signal.
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The trials to run. Without any, all run, but `upgrade` only with --old
+    /// The trials to run. Without any, all but `mail` and `rollback` run, and `upgrade` only with --old
     trials: Vec<Trial>,
     /// How often `restarts` restarts every node
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
@@ -51,10 +54,10 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(..=10_000))]
     sync_ms: u64,
     /// The folder that `sims/hosts/build-old` has printed
-    #[arg(long, value_name = "FOLDER", required_if_eq("trials", "upgrade"))]
+    #[arg(long, value_name = "FOLDER", required_if_eq_any([("trials", "upgrade"), ("trials", "mail"), ("trials", "rollback")]))]
     old: Option<PathBuf>,
-    /// An empty database, in which `faults` runs durable actors
-    #[arg(long, value_name = "URL")]
+    /// An empty database, for the durable actors of one trial: `faults`, `mail` or `rollback`
+    #[arg(long, value_name = "URL", required_if_eq_any([("trials", "mail"), ("trials", "rollback")]))]
     postgres: Option<String>,
     /// Let that database take the place of the voters
     #[arg(long, requires = "postgres")]
@@ -79,7 +82,7 @@ const COLUMNS: [&str; 9] = [
 pub(crate) async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
     let mut trials = arguments.trials.clone();
     if trials.is_empty() {
-        trials.extend(Trial::value_variants());
+        trials.extend(Trial::value_variants().iter().filter(|trial| !trial.has_mail()));
         trials.retain(|trial| *trial != Trial::Upgrade || arguments.old.is_some());
     }
     run_each(trials, COLUMNS, async |trial| run(trial, arguments).await).await
@@ -88,13 +91,15 @@ pub(crate) async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
 async fn run(trial: Trial, arguments: &Arguments) -> Result<Row<9>> {
     let new = programs(own_folder()?, "new")?;
     let old = arguments.old.clone().map(|old| programs(old, "old")).transpose()?;
+    let is_durable = trial == Trial::Faults || trial.has_mail();
     let load = Load {
         callers: arguments.callers,
         sync_ms: arguments.sync_ms,
         // A killed node does not report the open asks of its accounts, so the ledger would count them as doubled.
         transfers: !matches!(trial, Trial::Upgrade | Trial::Faults),
-        postgres: arguments.postgres.clone().filter(|_| trial == Trial::Faults),
-        shared_log: arguments.shared_log && trial == Trial::Faults,
+        postgres: arguments.postgres.clone().filter(|_| is_durable),
+        shared_log: arguments.shared_log && is_durable,
+        mail: trial.has_mail(),
         processor: (trial == Trial::Overload).then(first_processor).transpose()?,
     };
     let mut fleet = Fleet::create(load)?;
@@ -109,7 +114,9 @@ async fn run(trial: Trial, arguments: &Arguments) -> Result<Row<9>> {
         }
         (Trial::Faults, _) => trial::faults(&mut fleet, old.as_ref().unwrap_or(&new), &new).await,
         (Trial::Upgrade, Some(old)) => trial::upgrade(&mut fleet, old, &new).await,
-        (Trial::Upgrade, None) => return Err("this trial needs --old".into()),
+        (Trial::Mail, Some(old)) => trial::mail(&mut fleet, old, &new).await,
+        (Trial::Rollback, Some(old)) => trial::rollback(&mut fleet, old, &new).await,
+        (_, None) => return Err("this trial needs --old".into()),
     };
     let mut ledger = fleet.end().await;
     let mut balance = ledger.balance();

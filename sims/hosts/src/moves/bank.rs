@@ -10,13 +10,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{RwLock, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use umbel::durable::{SqlStore, StoreLog};
+use umbel::durable::{Durables, SqlStore, StoreLog};
 use umbel::ownership::Ownership;
-use umbel::{Actor, ActorResult, Address, Context, Message, Reply};
+use umbel::{Actor, ActorResult, Address, Context, Message, Reply, System};
 
 use super::accounts::{ACCOUNTS, Accounts, attempt};
 use super::disk::SlowDisk;
 use super::event::{Event, Order, Receipt, View};
+use super::recipients::{Recipients, SpanTraces};
 use super::{durables, overload};
 use crate::Result;
 use crate::event::Time;
@@ -48,6 +49,9 @@ pub(crate) struct BankArguments {
     /// Run durable actors, in this database. Without voters, it has the shared log too.
     #[arg(long)]
     postgres: Option<String>,
+    /// Let the durable actors be the recipients of mail, and give this name to the build.
+    #[arg(long)]
+    mail: Option<String>,
 }
 
 #[derive(Message, Serialize, Deserialize)]
@@ -75,7 +79,13 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
     let process = identity.process;
     let (obey, mut orders) = mpsc::unbounded_channel();
     attach(move |order: Order| _ = obey.send(order))?;
-    let node = identity.node()?.listen(arguments.listen).join(arguments.seed).start().await?;
+    let mut node = identity.node()?;
+    if arguments.mail.is_some() {
+        node = node.system(
+            System::builder(identity.host().to_string().as_str()).traces(SpanTraces).start(),
+        );
+    }
+    let node = node.listen(arguments.listen).join(arguments.seed).start().await?;
     report(&Event::Listens(node.address().ok_or("the node does not listen")?));
     let inner = identity.disk().await?;
     let disk = Arc::new(SlowDisk { inner, delay: Duration::from_millis(arguments.sync_ms) });
@@ -93,11 +103,15 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
 
     // Each request holds this lock for reading, so the writer waits until all have their answers.
     let (open, mut tasks) = (Arc::new(RwLock::new(())), JoinSet::new());
-    let _callers = if let Some(store) = store {
-        durables::start(node.system(), &ownership, store, &open).await?
-    } else {
-        JoinSet::new()
-    };
+    let mut _callers = JoinSet::new();
+    let mut recipients = None;
+    if let Some(store) = store {
+        let durables = Durables::start(&ownership, store).await?;
+        match arguments.mail {
+            Some(build) => recipients = Some(Recipients::start(&durables, build).await?),
+            None => _callers = durables::start(node.system(), &durables, &open).await?,
+        }
+    }
     for caller in 0..callers {
         tasks.spawn(call_accounts(accounts.clone(), open.clone(), (process, caller), transfers));
     }
@@ -113,6 +127,9 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
             }
             Some(Order::Audit) => audit(&accounts).await,
             Some(Order::Compute(time)) => overload::run(node.system(), time).await?,
+            Some(Order::Act(actions)) => {
+                recipients.as_ref().ok_or("the node runs no recipients")?.obey(actions).await;
+            }
             Some(Order::Leave) | None => break,
         }
     }
@@ -165,7 +182,12 @@ async fn watch_view(ownership: Ownership, accounts: Accounts) {
         for holder in accounts.entities.holders().into_iter().flatten() {
             *shards.entry(holder.node.name.to_string()).or_default() += 1;
         }
-        let view = View { leader: ownership.leader(), voters: ownership.voters(), shards };
+        let view = View {
+            leader: ownership.leader(),
+            voters: ownership.voters(),
+            format: ownership.format(),
+            shards,
+        };
         if known.as_ref() != Some(&view) {
             report(&Event::Sees(known.insert(view).clone()));
         }

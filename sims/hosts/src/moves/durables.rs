@@ -8,8 +8,7 @@ use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use umbel::System;
-use umbel::durable::{Durables, SqlStore};
-use umbel::ownership::Ownership;
+use umbel::durable::Durables;
 
 use super::event::Event;
 use crate::Result;
@@ -53,11 +52,9 @@ impl Printer {
 /// Runs both kinds, and returns the tasks that call them. Each call is repeated under its id until it has an answer.
 pub(super) async fn start(
     system: &System,
-    ownership: &Ownership,
-    store: SqlStore,
+    durables: &Durables,
     open: &Arc<RwLock<()>>,
 ) -> Result<JoinSet<()>> {
-    let durables = Durables::start(ownership, store).await?;
     let (counters, printers) = (durables.run::<Counter>().await?, durables.run::<Printer>().await?);
     let mut callers = JoinSet::new();
     for key in 0..2 * KEYS {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::recipients::{Action, Status};
 use crate::event::{Failure, Time};
 
 /// The answer of an account.
@@ -24,6 +25,8 @@ pub(super) struct Receipt {
 pub(super) struct View {
     pub(super) leader: Option<String>,
     pub(super) voters: Vec<String>,
+    /// The format of the ownership table.
+    pub(super) format: u8,
     /// The number of shards that each node holds.
     pub(super) shards: BTreeMap<String, u16>,
 }
@@ -54,6 +57,8 @@ pub(super) enum Event {
     Counted { key: u32, count: u64 },
     /// A durable actor that keeps the lease has run a turn to its end.
     Printed { key: u32, during: Range<Time> },
+    /// The node has carried out [`Order::Act`], and has inspected these recipients.
+    Acted(Result<BTreeMap<String, Status>, String>),
     /// All callers have their answers.
     Rests,
     /// The node has asked every account.
@@ -63,7 +68,7 @@ pub(super) enum Event {
 }
 
 /// An order to a node.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Order {
     /// Lets the callers finish, and starts no further requests.
     Rest,
@@ -71,5 +76,7 @@ pub(super) enum Order {
     Audit,
     /// Overloads the runtime for this time, before the next order.
     Compute(Duration),
+    /// Carries out an action for each of these recipients.
+    Act(Vec<(String, Action)>),
     Leave,
 }

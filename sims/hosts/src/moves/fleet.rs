@@ -11,6 +11,7 @@ use super::accounts::SHARDS;
 use super::bank::LEAVE_WITHIN;
 use super::event::{Order, View};
 use super::ledger::{Ledger, Progress};
+use super::recipients::{Action, Status};
 use crate::Result;
 use crate::cluster::Programs;
 use crate::event::{Host, now};
@@ -18,7 +19,7 @@ use crate::nodes::Nodes;
 
 const HOSTS_MAX: u8 = 10;
 /// The time for each step of a trial. It has room for a busy machine.
-const STEP_WITHIN: Duration = Duration::from_secs(120);
+pub(super) const STEP_WITHIN: Duration = Duration::from_secs(120);
 /// The time for which a process is stopped, and the time that it then has to learn what it has missed.
 const PAUSE: Duration = Duration::from_secs(10);
 
@@ -30,6 +31,8 @@ pub(super) struct Load {
     /// The database of durable actors.
     pub(super) postgres: Option<String>,
     pub(super) shared_log: bool,
+    /// True if the durable actors are the recipients of mail.
+    pub(super) mail: bool,
     /// The only processor of all nodes.
     pub(super) processor: Option<u32>,
 }
@@ -151,6 +154,17 @@ impl Fleet {
         Ok(())
     }
 
+    /// Lets a node act on recipients, and returns those that it has inspected.
+    pub(super) async fn act(
+        &mut self,
+        host: Host,
+        actions: Vec<(String, Action)>,
+    ) -> Result<BTreeMap<String, Status>> {
+        self.nodes.order(host, Order::Act(actions)).await?;
+        let outcome = self.until_node(host, "finish its actions", |it| it.acted.take()).await?;
+        Ok(outcome.map_err(|why| format!("on {host}, {why}"))?)
+    }
+
     /// Waits until all nodes hold even shares, and returns their common view.
     pub(super) async fn settle(&mut self) -> Result<View> {
         let hosts: Vec<_> = self.hosts().iter().map(Host::to_string).collect();
@@ -211,6 +225,7 @@ impl Fleet {
         command.args([format!("--callers={callers}"), format!("--sync-ms={sync_ms}")]);
         command.args(transfers.then_some("--transfers"));
         command.args(self.load.postgres.iter().map(|url| format!("--postgres={url}")));
+        command.args(self.load.mail.then(|| format!("--mail={}", programs.version)));
         let number = self.nodes.start(host, &mut command)?;
         self.members.insert(host, Member { number, version: programs.version });
         self.note(host, &format!("is started with the {} build", programs.version));
@@ -238,11 +253,11 @@ impl Fleet {
         &mut self,
         host: Host,
         step: &str,
-        done: impl Fn(&Progress) -> Option<T>,
+        done: impl Fn(&mut Progress) -> Option<T>,
     ) -> Result<T> {
         let found = self.nodes.until(STEP_WITHIN, async |nodes| {
-            let ledger = nodes.reports();
-            let progress = ledger.progress.get(&self.members[&host].number);
+            let mut ledger = nodes.reports();
+            let progress = ledger.progress.get_mut(&self.members[&host].number);
             progress.and_then(&done).ok_or_else(|| format!("{host} did not {step}").into())
         });
         found.await

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::event::{Event, Receipt, View};
+use super::recipients::Status;
 use crate::event::{Failure, Host, Time};
 use crate::nodes::Reports;
 use crate::reporting::LEASE_LOST;
@@ -44,6 +45,8 @@ pub(super) struct Progress {
     pub(super) audited: Time,
     /// The start of the node's last ask that the singleton has answered.
     pub(super) served: Time,
+    /// The outcome of the last actions, until the trial takes it.
+    pub(super) acted: Option<Result<BTreeMap<String, Status>, String>>,
 }
 
 /// The messages to one account.
@@ -91,6 +94,7 @@ impl Reports for Ledger {
                 }
                 progress.view = Some(view);
             }
+            Event::Acted(outcome) => progress.acted = Some(outcome),
             Event::Rests => progress.rests = true,
             Event::Audited => progress.audited = at,
             Event::Lag(lag) => self.findings.lag = self.findings.lag.max(lag),

@@ -3,13 +3,19 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use tokio::time::sleep;
 
 use super::fleet::Fleet;
+use super::mail::Mail;
 use crate::Result;
 use crate::cluster::Programs;
-use crate::event::Host;
+use crate::event::{Host, Time, now};
 
 const VOTERS: [Host; 3] = [Host(1), Host(2), Host(3)];
+/// The time in which the leader of a new cluster raises its format: a minute, and two of its checks.
+const RAISED_WITHIN: Duration = Duration::from_secs(62);
+/// The time for which mail is postponed. It outlasts a rolling restart.
+const POSTPONEMENT: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub(super) enum Trial {
@@ -23,6 +29,16 @@ pub(super) enum Trial {
     Overload,
     /// Three nodes are paused and killed. With `--old`, first two and then one have that build
     Faults,
+    /// The nodes of `--old` are replaced and put back, while postponed and traced mail waits and is purged
+    Mail,
+    /// The nodes of `--old` take over such mail in a cluster and a database that this build has created
+    Rollback,
+}
+
+impl Trial {
+    pub(super) fn has_mail(self) -> bool {
+        matches!(self, Self::Mail | Self::Rollback)
+    }
 }
 
 /// Restarts each node as soon as the one before has started. So moves for balance overlap with leaves.
@@ -112,6 +128,52 @@ pub(super) async fn faults(fleet: &mut Fleet, old: &Programs, new: &Programs) ->
         settle(fleet).await?;
     }
     fleet.close().await
+}
+
+/// Each build stores mail that the other one runs or purges.
+pub(super) async fn mail(fleet: &mut Fleet, old: &Programs, new: &Programs) -> Result<()> {
+    fleet.form(&VOTERS, old).await?;
+    let mail = replace_with_mail(fleet, old, new).await?;
+    let upgraded = now();
+    mail.check(fleet).await?;
+    go_back(fleet, old, new, upgraded).await?;
+    // The old build must find the same states, and none of the purged ones.
+    mail.check(fleet).await?;
+    fleet.close().await
+}
+
+/// No node has seen the old build when the time comes to raise the formats.
+pub(super) async fn rollback(fleet: &mut Fleet, old: &Programs, new: &Programs) -> Result<()> {
+    fleet.form(&VOTERS, new).await?;
+    go_back(fleet, old, new, now()).await?;
+    fleet.close().await
+}
+
+/// Leaves the new nodes alone until they may have raised a format. Then replaces them by old ones.
+async fn go_back(
+    fleet: &mut Fleet,
+    old: &Programs,
+    new: &Programs,
+    alone_since: Time,
+) -> Result<()> {
+    sleep((alone_since + RAISED_WITHIN).saturating_sub(now())).await;
+    let format = fleet.settle().await?.format;
+    println!("  after {RAISED_WITHIN:?} without an old node, the table has format {format}");
+    replace_with_mail(fleet, new, old).await?.check(fleet).await
+}
+
+/// Stores mail, and replaces one node after the other. Halfway, a node of each build restarts beside the other build.
+async fn replace_with_mail(fleet: &mut Fleet, from: &Programs, to: &Programs) -> Result<Mail> {
+    let [first, second, third] = VOTERS;
+    let mut mail = Mail::write(fleet, POSTPONEMENT).await?;
+    restart(fleet, first, to).await?;
+    // Its shards go to the two other nodes, so that each build holds some.
+    restart(fleet, second, from).await?;
+    mail.cross(fleet).await?;
+    for host in [first, second, third] {
+        restart(fleet, host, to).await?;
+    }
+    Ok(mail)
 }
 
 async fn restart(fleet: &mut Fleet, host: Host, programs: &Programs) -> Result<()> {
