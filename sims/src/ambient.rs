@@ -15,9 +15,8 @@
 //! the keys of `RandomState` once per thread, and rand the seed of its generator. So each run uses
 //! a fresh thread.
 //!
-//! **Invariant:** All state is thread-local, in cells without a destructor, so that the functions
-//! can be called at any time: before `main`, from an allocator, while a thread ends. Outside a
-//! [`kernel`](crate::kernel), they do not allocate, panic, or call themselves.
+//! **Invariant:** all state is in the thread's [`context`](crate::context), so the functions can be called at any time.
+//! Outside a [`kernel`](crate::kernel), they do not allocate, panic, or call themselves.
 
 mod force;
 // This relies on libc's functions as they are on 64-bit Linux, and on the dynamic linker, which
@@ -56,6 +55,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::chance::Chance;
+use crate::context::CONTEXT;
 
 pub use force::{NotInForce, in_force};
 #[cfg(all(
@@ -134,7 +134,7 @@ impl Ambient {
     /// At the end, the monotonic clock goes *back*, so an `Instant` from inside is useless outside.
     pub(crate) fn enter<T>(&self, work: impl FnOnce() -> T) -> T {
         take_breaches();
-        let _after = Restored(AMBIENT.replace(Some(*self)));
+        let _after = Restored(replace(Some(*self)));
         work()
     }
 
@@ -157,13 +157,18 @@ impl Ambient {
     }
 }
 
-thread_local! {
-    /// `Some` on a simulated thread.
-    static AMBIENT: Cell<Option<Ambient>> = const { Cell::new(None) };
-    static THREADS_STARTED: Cell<u64> = const { Cell::new(0) };
-    /// The readings of the monotonic clock since it was set.
-    static READINGS: Cell<u32> = const { Cell::new(0) };
-    static WALL_CLOCK_READS: Cell<u64> = const { Cell::new(0) };
+/// Returns `Some` on a simulated thread.
+fn current() -> Option<Ambient> {
+    CONTEXT.with(|it| it.ambient.get())
+}
+
+fn replace(ambient: Option<Ambient>) -> Option<Ambient> {
+    CONTEXT.with(|it| it.ambient.replace(ambient))
+}
+
+/// Adds one to a counter, and returns its previous value.
+fn count(counter: &Cell<u64>) -> u64 {
+    counter.replace(counter.get().saturating_add(1))
 }
 
 /// Restores the previous state of the thread when dropped.
@@ -171,41 +176,35 @@ struct Restored(Option<Ambient>);
 
 impl Drop for Restored {
     fn drop(&mut self) {
-        AMBIENT.set(self.0);
+        replace(self.0);
     }
 }
 
 /// Sets both clocks of this thread to `since_start`. Has no effect on a thread that is not
 /// simulated.
 pub(crate) fn set_now(since_start: Duration) {
-    if let Some(ambient) = AMBIENT.get() {
-        READINGS.set(0);
-        AMBIENT.set(Some(Ambient { now: since_start, ..ambient }));
+    if let Some(ambient) = current() {
+        CONTEXT.with(|it| it.readings.set(0));
+        replace(Some(Ambient { now: since_start, ..ambient }));
     }
 }
 
 /// Advances both clocks of this thread.
 pub(crate) fn advance(by: Duration) {
-    AMBIENT.set(AMBIENT.get().map(|it| Ambient { now: it.now + by, ..it }));
-}
-
-/// Replaces the state of this thread, so that another thread can go on with it.
-pub(crate) fn replace(ambient: Option<Ambient>) -> Option<Ambient> {
-    READINGS.set(0);
-    AMBIENT.replace(ambient)
+    replace(current().map(|it| Ambient { now: it.now + by, ..it }));
 }
 
 /// Sets the wall clock of this thread to that of a machine. A perturbed thread keeps its own.
 pub(crate) fn set_wall(wall: Duration) {
-    if let Some(ambient) = AMBIENT.get().filter(|it| !it.is_perturbed) {
-        AMBIENT.set(Some(Ambient { wall: wall.saturating_sub(ambient.now), ..ambient }));
+    if let Some(ambient) = current().filter(|it| !it.is_perturbed) {
+        replace(Some(Ambient { wall: wall.saturating_sub(ambient.now), ..ambient }));
     }
 }
 
 /// Runs `work` with the operating system's own time, randomness and threads, on any thread. For
 /// measurements and for writing files.
 pub(crate) fn real<T>(work: impl FnOnce() -> T) -> T {
-    let _after = Restored(AMBIENT.take());
+    let _after = Restored(replace(None));
     work()
 }
 
@@ -243,7 +242,7 @@ impl fmt::Display for Breach {
 
 /// Returns the breaches on this thread since the last call, or since [`Ambient::enter`].
 pub(crate) fn take_breaches() -> Vec<Breach> {
-    let (times, reads) = (THREADS_STARTED.take(), WALL_CLOCK_READS.take());
+    let (times, reads) = CONTEXT.with(|it| (it.threads_started.take(), it.wall_clock_reads.take()));
     let mut breaches = Vec::new();
     if times > 0 {
         breaches.push(Breach::Thread { times });
@@ -257,33 +256,33 @@ pub(crate) fn take_breaches() -> Vec<Breach> {
 // The functions below answer the calls to libc.
 
 fn is_simulated() -> bool {
-    AMBIENT.get().is_some()
+    current().is_some()
 }
 
 /// Fills `bytes` if this thread is simulated. Returns whether it is.
 fn draw(bytes: &mut [u8]) -> bool {
-    let Some(mut ambient) = AMBIENT.get() else { return false };
+    let Some(mut ambient) = current() else { return false };
     ambient.draw(bytes);
-    AMBIENT.set(Some(ambient));
+    replace(Some(ambient));
     true
 }
 
 /// Returns the wall clock of a simulated thread, and counts the call.
 fn read_wall_clock() -> Option<Duration> {
-    let ambient = AMBIENT.get()?;
-    WALL_CLOCK_READS.set(WALL_CLOCK_READS.get().saturating_add(1));
+    let ambient = current()?;
+    CONTEXT.with(|it| count(&it.wall_clock_reads));
     Some(ambient.wall_now())
 }
 
 /// Returns the monotonic clock of a simulated thread.
 pub(crate) fn read_monotonic_clock() -> Option<Duration> {
-    AMBIENT.get().map(|ambient| ambient.monotonic_now())
+    current().map(|ambient| ambient.monotonic_now())
 }
 
 /// Counts a reading of the monotonic clock. After very many, each takes time, so that a loop that waits for the
 /// clock ends. The crate quanta has one.
 fn note_reading() {
-    if is_simulated() && READINGS.replace(READINGS.get().saturating_add(1)) >= 200_000 {
+    if is_simulated() && CONTEXT.with(|it| count(&it.readings)) >= 200_000 {
         advance(Duration::from_nanos(100));
     }
 }
@@ -292,6 +291,6 @@ fn note_reading() {
 /// would wait for ever for a thread that was refused.
 fn note_thread() {
     if is_simulated() {
-        THREADS_STARTED.set(THREADS_STARTED.get().saturating_add(1));
+        CONTEXT.with(|it| count(&it.threads_started));
     }
 }

@@ -1,10 +1,11 @@
 //! The assertions of simulated code, which knows nothing of its world. Each run has a thread of its own.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use umbel_actors::__private::simulation::is_trial;
+
+use crate::context::CONTEXT;
 
 /// Whether each condition of [`sometimes!`](crate::sometimes) has held.
 pub(crate) type Conditions = BTreeMap<String, bool>;
@@ -17,24 +18,34 @@ pub(crate) struct Panic {
     pub(crate) text: String,
 }
 
-thread_local! {
-    /// `Some` while the panics of this thread are collected.
-    static PANICS: RefCell<Option<Vec<Panic>>> = const { RefCell::new(None) };
-    static CONDITIONS: RefCell<Conditions> = const { RefCell::new(BTreeMap::new()) };
+/// The assertions of a run. Each part is `Some` while it is collected.
+#[derive(Default)]
+pub(crate) struct Assertions {
+    panics: Option<Vec<Panic>>,
+    conditions: Option<Conditions>,
 }
 
-/// The assertions of a run, on their way to another of its threads.
-#[derive(Default)]
-pub(crate) struct Assertions(Option<Vec<Panic>>, Conditions);
-
 impl Assertions {
-    pub(crate) fn take() -> Self {
-        Self(PANICS.take(), CONDITIONS.take())
-    }
+    pub(crate) const NONE: Self = Self { panics: None, conditions: None };
 
-    pub(crate) fn set(self) {
-        PANICS.set(self.0);
-        CONDITIONS.set(self.1);
+    fn with<R>(work: impl FnOnce(&mut Self) -> R) -> R {
+        CONTEXT.with(|it| work(&mut it.assertions.borrow_mut()))
+    }
+}
+
+/// A guard that collects the conditions of a run. It frees all assertions when dropped, also after a panic.
+pub(crate) struct Collecting(());
+
+impl Collecting {
+    pub(crate) fn begin() -> Self {
+        Assertions::with(|it| it.conditions = Some(Conditions::new()));
+        Self(())
+    }
+}
+
+impl Drop for Collecting {
+    fn drop(&mut self) {
+        Assertions::with(|it| *it = Assertions::NONE);
     }
 }
 
@@ -57,11 +68,15 @@ macro_rules! sometimes {
 
 /// Notes the value of a condition.
 pub fn note_condition(holds: bool, name: &str) {
-    CONDITIONS.with_borrow_mut(|all| *all.entry(name.to_owned()).or_default() |= holds);
+    Assertions::with(|it| {
+        if let Some(all) = &mut it.conditions {
+            *all.entry(name.to_owned()).or_default() |= holds;
+        }
+    });
 }
 
 pub(crate) fn take_conditions() -> Conditions {
-    CONDITIONS.take()
+    Assertions::with(|it| it.conditions.take()).unwrap_or_default()
 }
 
 /// Lets [`with_panics`] see panics. All others go to the previous hook. The result lives as long as this hook.
@@ -73,14 +88,14 @@ pub(crate) fn add_panic_hook() -> Weak<()> {
     let previous = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let _ = &life;
-        let collected = PANICS.try_with(|panics| {
+        let collected = Assertions::with(|it| {
             let text = (!is_trial()).then(|| Panic {
                 place: panic.location().map(ToString::to_string).unwrap_or_default(),
                 text: panic.payload_as_str().unwrap_or_default().to_owned(),
             });
-            panics.borrow_mut().as_mut().map(|panics| panics.extend(text))
+            it.panics.as_mut().map(|panics| panics.extend(text))
         });
-        if collected != Ok(Some(())) {
+        if collected.is_none() {
             previous(panic);
         }
     }));
@@ -89,6 +104,6 @@ pub(crate) fn add_panic_hook() -> Weak<()> {
 
 /// Runs `work`, and returns the panics that were caught within it. They are not printed.
 pub(crate) fn with_panics<R>(work: impl FnOnce() -> R) -> (R, Vec<Panic>) {
-    PANICS.set(Some(Vec::new()));
-    (work(), PANICS.take().unwrap_or_default())
+    Assertions::with(|it| it.panics = Some(Vec::new()));
+    (work(), Assertions::with(|it| it.panics.take()).unwrap_or_default())
 }

@@ -10,10 +10,8 @@ mod relay;
 mod socket;
 mod threads;
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
-use std::mem::ManuallyDrop;
 use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,6 +28,7 @@ pub(crate) use self::socket::Socket;
 use self::threads::Threads;
 pub(crate) use self::threads::{Thread, Wait};
 use crate::chance::Chance;
+use crate::context::CONTEXT;
 use crate::network::Place;
 use crate::shared::Shared;
 
@@ -72,11 +71,6 @@ pub(crate) struct Caller {
     pub(crate) kernel: Arc<Kernel>,
     /// `None` on the thread of the world, which runs the runtimes of all processes.
     thread: Option<Arc<Thread>>,
-}
-
-thread_local! {
-    /// It has no destructor, so that it can be read while its thread ends.
-    static CALLER: Cell<ManuallyDrop<Option<Caller>>> = const { Cell::new(ManuallyDrop::new(None)) };
 }
 
 /// Restores the previous caller of this thread when dropped.
@@ -207,7 +201,7 @@ impl Drop for Entered {
 }
 
 fn set_caller(caller: Option<Caller>) -> Option<Caller> {
-    ManuallyDrop::into_inner(CALLER.replace(ManuallyDrop::new(caller)))
+    CONTEXT.with(|it| it.caller.replace(caller))
 }
 
 pub(crate) fn error(code: i32) -> io::Error {

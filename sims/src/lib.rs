@@ -58,6 +58,7 @@ mod chance;
 #[cfg(all(unix, feature = "command"))]
 pub mod chaos;
 mod check;
+mod context;
 pub mod decisions;
 mod directories;
 mod disk;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use libc::{size_t, ssize_t};
 
-use super::{AMBIENT, Ambient, Breach, NotInForce, real, set_now, take_breaches};
+use super::{Ambient, Breach, NotInForce, current, real, set_now, take_breaches};
 
 /// Not a multiple of the size of a draw, so that a partial one is tested, too.
 const BYTES: usize = 21;
@@ -47,9 +47,8 @@ pub(super) const PROBES: &[Probe] = &[
 
 /// Runs all probes on a simulated thread.
 pub(super) fn try_all() -> Result<(), NotInForce> {
-    let ask = || {
-        PROBES.iter().find(|probe| !AMBIENT.get().is_some_and(|ambient| (probe.answered)(ambient)))
-    };
+    let ask =
+        || PROBES.iter().find(|probe| !current().is_some_and(|ambient| (probe.answered)(ambient)));
     let silent = real(|| {
         let thread = thread::Builder::new().spawn(move || Ambient::new(0).enter(ask))?;
         Ok::<_, NotInForce>(thread.join().expect("no probe panics"))
@@ -60,7 +59,7 @@ pub(super) fn try_all() -> Result<(), NotInForce> {
 /// std draws the keys once per thread, so this probe runs once, on a thread that has none yet.
 fn random_state(from: Ambient) -> bool {
     let _ = RandomState::new().hash_one(0);
-    AMBIENT.get().is_some_and(|ambient| ambient.drawn > from.drawn)
+    current().is_some_and(|ambient| ambient.drawn > from.drawn)
 }
 
 /// Returns whether `fill` produces the next random bytes.

@@ -224,7 +224,7 @@ fn after_a_panic_the_thread_is_real_again_and_its_breaches_are_kept() {
             })
         });
         assert!(panicked.is_err());
-        assert!(AMBIENT.get().is_none());
+        assert!(current().is_none());
         assert_eq!(take_breaches(), [Breach::WallClock { reads: 1 }]);
         assert!(SystemTime::now() >= before);
         assert_eq!(take_breaches(), []);

@@ -10,6 +10,8 @@ use crate::shared::Shared;
 
 pub(crate) struct Kernel;
 
+pub(crate) enum Caller {}
+
 impl Kernel {
     pub(crate) fn prepare(_: &mut Builder) {}
 

@@ -12,8 +12,9 @@ use libc::pthread_t;
 use umbel_actors::tracing::dispatcher::{self, Dispatch};
 
 use super::{Caller, Entered, Kernel, TICK, set_caller};
-use crate::ambient::{self, Ambient};
-use crate::assertions::{Assertions, with_panics};
+use crate::ambient;
+use crate::assertions::with_panics;
+use crate::context::Handover;
 
 /// Maximum number of switches to each thread at the end of a run. A thread that has not ended then waits for ever.
 const LAST_SWITCHES: usize = 200;
@@ -28,7 +29,7 @@ pub(super) struct Threads {
 
 /// One thread.
 pub(crate) struct Thread {
-    state: Mutex<(State, Locals)>,
+    state: Mutex<(State, Handover)>,
     changed: Condvar,
     log: Dispatch,
 }
@@ -38,10 +39,6 @@ enum State {
     Runs,
     Ended,
 }
-
-/// The thread-local state of a world, which moves to the thread that runs.
-#[derive(Default)]
-struct Locals(Option<Ambient>, Assertions);
 
 /// The reason why a thread is blocked.
 pub(crate) struct Wait {
@@ -54,6 +51,7 @@ pub(crate) struct Wait {
 struct Exit(Arc<Thread>);
 
 thread_local! {
+    /// Apart from the context, because it exists for its destructor.
     static EXIT: Cell<Option<Exit>> = const { Cell::new(None) };
 }
 
@@ -183,7 +181,7 @@ impl Caller {
 impl Thread {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
-            state: Mutex::new((State::Waits(Wait::new(None, || true)), Locals::default())),
+            state: Mutex::new((State::Waits(Wait::new(None, || true)), Handover::default())),
             changed: Condvar::new(),
             log: dispatcher::get_default(Dispatch::clone),
         })
@@ -199,23 +197,20 @@ impl Thread {
 
     /// Lets the other side run: this thread for the world, and the world for this thread.
     fn hand_over(&self, state: State) {
-        *self.state() = (state, Locals(ambient::replace(None), Assertions::take()));
+        *self.state() = (state, Handover::take());
         self.changed.notify_one();
     }
 
     fn take_over(&self, may_run: impl Fn(&State) -> bool) {
         let state = self.changed.wait_while(self.state(), |(state, _)| !may_run(state));
-        let Locals(ambient, assertions) =
-            std::mem::take(&mut state.unwrap_or_else(PoisonError::into_inner).1);
-        ambient::replace(ambient);
-        assertions.set();
+        std::mem::take(&mut state.unwrap_or_else(PoisonError::into_inner).1).resume();
     }
 
     fn has_ended(&self) -> bool {
         matches!(self.state().0, State::Ended)
     }
 
-    fn state(&self) -> MutexGuard<'_, (State, Locals)> {
+    fn state(&self) -> MutexGuard<'_, (State, Handover)> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

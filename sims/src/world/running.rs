@@ -5,6 +5,7 @@ use std::sync::mpsc::channel;
 use super::World;
 use crate::admission::NotAdmitted;
 use crate::ambient::{Ambient, Runtimes, in_force};
+use crate::assertions::Collecting;
 use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
 use crate::progress::Progress;
@@ -107,6 +108,7 @@ impl World {
         let come = progress.clone();
         let run = thread.spawn(move || {
             let _end = end;
+            let _collecting = Collecting::begin();
             ambient.enter(|| Run::new(&world, &mut runtimes, come).finish())
         });
         progress.wait(run.expect("the system has a thread to give"), &ends)
