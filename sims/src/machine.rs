@@ -153,9 +153,6 @@ impl Machine {
         set_wall(self.clock.now());
         let seed = self.shared.network().draw(place, RUNTIME);
         let builder = runtimes.seeded(seed).enable_time().start_paused(true);
-        if self.has_kernel {
-            Kernel::prepare(builder);
-        }
         let mut build = || builder.build().expect("the process has file descriptors left");
         let runtime = build();
         let control = self.shared.fleet().has_control_threads.then(build);

@@ -24,6 +24,7 @@ use crate::fleet::Fleet;
 use crate::host::Host;
 use crate::invariants::WAITS_END;
 use crate::judge::Judge;
+use crate::kernel::Kernel;
 use crate::logs;
 use crate::machine::{Machine, Program, panicked};
 use crate::mutant::Mutant;
@@ -98,8 +99,12 @@ impl<'a> Run<'a> {
         let outside = world.outside.iter().map(|(_, program)| program.clone());
         let programs: Vec<_> =
             world.programs.iter().cloned().chain(clients).chain(outside).collect();
+        let has_kernel = !world.is_strict;
+        if has_kernel {
+            Kernel::prepare(runtimes.builder());
+        }
         let machine = |(number, program): (usize, Program)| {
-            Machine::new(number, seed(number), shared.clone(), program, !world.is_strict)
+            Machine::new(number, seed(number), shared.clone(), program, has_kernel)
         };
         let machines: Vec<_> = programs.into_iter().enumerate().map(machine).collect();
         let mut judge = Judge::new(&world.checks, world.limits);

@@ -69,7 +69,7 @@ pub struct World {
     pub(crate) checks_network: bool,
     /// True for a scenario that demands timely answers under a steady load, so that stalls must not overload it.
     pub(crate) has_deadlines: bool,
-    /// The longest stall that an explored scenario draws.
+    /// The longest stall of a turn that an explored scenario draws.
     pub(crate) stall_ms_max: u64,
     pub(crate) limits: Limits,
     pub(crate) mutant: Option<Mutant>,

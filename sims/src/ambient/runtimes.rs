@@ -81,6 +81,11 @@ impl Runtimes {
         }
         &mut self.builder
     }
+
+    /// Returns the builder, for the settings that all runtimes share.
+    pub(crate) fn builder(&mut self) -> &mut Builder {
+        &mut self.builder
+    }
 }
 
 fn on_a_fresh_thread<T: Send + 'static>(
