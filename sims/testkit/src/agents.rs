@@ -234,10 +234,8 @@ pub async fn python(packages: &str, script: &str, arguments: &[&str]) {
 
 /// Returns a command that runs the current test in another process, with `TEST_CHILD` set.
 pub fn child(folder: &Path) -> tokio::process::Command {
-    let mut command = tokio::process::Command::new(std::env::current_exe().unwrap());
-    command
-        .args([std::thread::current().name().unwrap(), "--exact", "--nocapture"])
-        .env("TEST_CHILD", folder);
+    let mut command = tokio::process::Command::from(crate::this_test());
+    command.arg("--nocapture").env("TEST_CHILD", folder);
     command.stdout(std::process::Stdio::null()).kill_on_drop(true);
     command
 }

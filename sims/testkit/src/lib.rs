@@ -37,5 +37,5 @@ pub mod site;
 pub mod supervision;
 
 pub use polling::{holds_within, until};
-pub use process::ran_in_own_process;
+pub use process::{ran_in_own_process, this_test};
 pub use scope::{size, skip};

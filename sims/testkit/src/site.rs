@@ -15,7 +15,8 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 use umbel_harness::{Folder, send_signal};
 
-use crate::{skip, until};
+use crate::process::assert_passed;
+use crate::{skip, this_test, until};
 
 /// Maximum time of one step.
 pub const LONG: Duration = Duration::from_secs(120);
@@ -164,15 +165,10 @@ pub async fn has_own_network(variables: &[(&str, &str)]) -> bool {
         skip("proxy", "put haproxy, wrk and ip on the path, and allow `unshare --net`");
         return false;
     }
-    let mut test = unshare();
-    test.envs(variables.iter().copied()).arg(env::current_exe().unwrap()).args([
-        "--exact",
-        thread::current().name().unwrap(),
-        "--show-output",
-    ]);
-    let output = test.spawn().unwrap().wait_with_output().await.unwrap();
-    let report = String::from_utf8_lossy(&output.stdout);
-    print!("{report}");
-    assert!(report.contains("test result: ok. 1 passed;"));
+    let test = this_test();
+    let mut inside = unshare();
+    inside.arg(test.get_program()).args(test.get_args()).arg("--show-output");
+    let child = inside.envs(variables.iter().copied()).spawn().unwrap();
+    assert_passed(&child.wait_with_output().await.unwrap());
     false
 }

@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use umbel::System;
-use umbel::actors::Clock;
 use umbel::durable::{Actors, Durables, Failover, Failure, MemoryStore, Options, Turn, When};
 use umbel_actors::__private::stages::{Deadline, Stage};
 use umbel_durable::__private::OwnedKind;
+use umbel_testkit::clock::Paused;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -44,16 +44,6 @@ impl Payer {
     }
 }
 
-/// A wall clock that follows tokio's.
-#[derive(Debug)]
-struct Paused(Instant);
-
-impl Clock for Paused {
-    fn now(&self) -> Duration {
-        SECOND * 1_800_000_000 + self.0.elapsed()
-    }
-}
-
 struct Site {
     system: System,
     durables: Durables,
@@ -63,7 +53,7 @@ struct Site {
 
 impl Site {
     async fn new() -> Self {
-        let system = System::builder("site").clock(Paused(Instant::now())).start();
+        let system = System::builder("site").clock(Paused::new()).start();
         let durables = Durables::start(&system, MemoryStore::new()).await.unwrap();
         Self { system, payers: durables.actors(), durables, log: Log::default() }
     }

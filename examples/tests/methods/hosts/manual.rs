@@ -14,15 +14,7 @@ pub(super) fn assert_everywhere<T: Debug + PartialEq>(
     expected: T,
     check: impl AsyncFn(&Site) -> T,
 ) {
-    let mut faults = Vec::new();
-    for host in HOSTS {
-        for &caller in BOTH {
-            let found = Site::run(host, caller, &check);
-            if found != expected {
-                faults.push(format!("{host:?}, {caller:?}: {found:?} instead of {expected:?}"));
-            }
-        }
-    }
+    let faults = faults([&expected; HOSTS.len()], BOTH, check);
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
@@ -33,16 +25,26 @@ pub(super) fn assert_row(
     callers: &[Caller],
     check: impl AsyncFn(&Site) -> &'static str,
 ) {
-    let (cells, mut faults) = (cells(row), Vec::new());
-    for (host, cell) in HOSTS.into_iter().zip(cells) {
+    let faults = faults(cells(row).each_ref(), callers, check);
+    assert!(faults.is_empty(), "{row}:\n{}", faults.join("\n"));
+}
+
+/// Runs a check on each host, and describes the results that differ from the expected one of that host.
+fn faults<T: Debug + PartialEq>(
+    expected: [&T; HOSTS.len()],
+    callers: &[Caller],
+    check: impl AsyncFn(&Site) -> T,
+) -> Vec<String> {
+    let mut faults = Vec::new();
+    for (host, expected) in HOSTS.into_iter().zip(expected) {
         for &caller in callers {
             let found = Site::run(host, caller, &check);
-            if found != cell {
-                faults.push(format!("{host:?}, {caller:?}: \"{found}\" instead of \"{cell}\""));
+            if found != *expected {
+                faults.push(format!("{host:?}, {caller:?}: {found:?} instead of {expected:?}"));
             }
         }
     }
-    assert!(faults.is_empty(), "{row}:\n{}", faults.join("\n"));
+    faults
 }
 
 #[track_caller]

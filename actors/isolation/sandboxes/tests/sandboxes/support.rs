@@ -275,11 +275,8 @@ pub(crate) fn descendants(pid: u32) -> Vec<u32> {
 
 /// Returns the command that runs the calling test in a process of its own, or `None` in that process.
 pub(crate) fn own_process() -> Option<tokio::process::Command> {
-    let mut command = tokio::process::Command::new(env::current_exe().unwrap());
-    command
-        .args(["--exact", "--nocapture", std::thread::current().name().unwrap()])
-        .env("TEST_ALONE", "1")
-        .kill_on_drop(true);
+    let mut command = tokio::process::Command::from(umbel_testkit::this_test());
+    command.arg("--nocapture").env("TEST_ALONE", "1").kill_on_drop(true);
     env::var_os("TEST_ALONE").is_none().then_some(command)
 }
 
