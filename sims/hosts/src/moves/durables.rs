@@ -8,13 +8,12 @@ use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use umbel::System;
-use umbel::durable::{Durables, SqlStore};
-use umbel::ownership::Ownership;
+use umbel::durable::Durables;
 
 use super::event::Event;
 use crate::Result;
 use crate::event::now;
-use crate::process::report;
+use crate::reporting::report;
 
 /// The number of actors of each kind. The keys of the printers follow those of the counters.
 const KEYS: u32 = 8;
@@ -53,11 +52,9 @@ impl Printer {
 /// Runs both kinds, and returns the tasks that call them. Each call is repeated under its id until it has an answer.
 pub(super) async fn start(
     system: &System,
-    ownership: &Ownership,
-    store: SqlStore,
+    durables: &Durables,
     open: &Arc<RwLock<()>>,
 ) -> Result<JoinSet<()>> {
-    let durables = Durables::start(ownership, store).await?;
     let (counters, printers) = (durables.run::<Counter>().await?, durables.run::<Printer>().await?);
     let mut callers = JoinSet::new();
     for key in 0..2 * KEYS {
