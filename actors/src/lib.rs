@@ -150,6 +150,9 @@ pub mod __private {
     pub mod deadlock {
         pub use crate::deadlock::{FullQueue, Holders, Network, Wait, at_entity, attach, receive};
     }
+    pub mod guess {
+        pub use crate::methods::guess::{class_of, is, is_unanswered};
+    }
     pub mod inspect {
         pub use crate::inspect::*;
     }

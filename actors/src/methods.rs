@@ -13,8 +13,10 @@
 mod call;
 pub(crate) mod carrier;
 mod chain;
+mod class;
 mod encoding;
 mod error;
+pub(crate) mod guess;
 pub(crate) mod inspection;
 mod interface;
 mod invocation;
@@ -33,6 +35,7 @@ pub use serde;
 
 pub use self::call::{Call, CallFuture};
 pub use self::chain::ErrorChain;
+pub use self::class::{Classify, ErrorClass};
 pub use self::encoding::{
     Encoding, Remote, RemoteMethod, RemoteReturns, Signatures, encoded_default, is_default,
 };

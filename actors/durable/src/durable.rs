@@ -14,6 +14,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use umbel_actors::__private::methods::Retryable;
+use umbel_actors::methods::{DurableError, ErrorClass};
 use umbel_actors::supervision::__private::with_causes;
 
 use self::turn::Turn;
@@ -108,12 +109,15 @@ pub struct Failure {
     why: String,
     #[serde(skip)]
     pub(crate) delay: Option<Duration>,
+    /// The class of a method's error. Any other failure is internal.
+    #[serde(skip)]
+    class: Option<ErrorClass>,
 }
 
 impl Failure {
     /// Creates a failure with this reason.
     pub fn new(why: impl fmt::Display) -> Self {
-        Self { why: why.to_string(), delay: None }
+        Self { why: why.to_string(), delay: None, class: None }
     }
 
     /// Creates a failure after which a stored message is tried again in `delay`, and has used no attempt.
@@ -121,14 +125,23 @@ impl Failure {
     /// The method must return it as a `Failure`. An awaited call fails as with any other one.
     #[must_use]
     pub fn retry_after(delay: Duration) -> Self {
-        Self { why: format!("try again in {delay:?}"), delay: Some(delay) }
+        Self { why: format!("try again in {delay:?}"), delay: Some(delay), class: None }
+    }
+
+    /// Returns the error for a caller that waits, unless the failure is internal.
+    pub(crate) fn for_caller(&self) -> Option<DurableError> {
+        match self.class? {
+            ErrorClass::NotExecuted => Some(DurableError::Unavailable(self.why.clone())),
+            ErrorClass::Unknown => Some(DurableError::Unknown(self.why.clone())),
+            _ => None,
+        }
     }
 }
 
 impl<E: Into<Box<dyn Error>>> From<E> for Failure {
     fn from(why: E) -> Self {
         let why = why.into();
-        Self { why: with_causes(why.to_string(), why.source()), delay: None }
+        Self { why: with_causes(why.to_string(), why.source()), delay: None, class: None }
     }
 }
 

@@ -125,6 +125,12 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start, method: usize) -> 
         }
         Ok(answer) => json::encode("answer", &answer)
             .and_then(|it| json::check_answer::<A::Answer>(&it).map(|()| it)),
+        Err(why)
+            if !turn.record.start.is_mail
+                && let Some(why) = why.for_caller() =>
+        {
+            return Ending::Failed(why);
+        }
         Err(why) => match why.delay.filter(|_| turn.record.start.is_mail) {
             Some(delay) => return Ending::Postponed(delay),
             None => Err(why.to_string()),

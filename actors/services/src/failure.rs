@@ -1,24 +1,17 @@
 //! Failures that a service's methods return.
 
-use std::any::type_name;
 use std::error::Error;
 use std::fmt;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use umbel_actors::__private::methods::Retryable;
+use umbel_actors::__private::guess;
+use umbel_actors::__private::methods::{ErrorReport, Retryable};
+use umbel_actors::methods::{self, ErrorClass};
 use umbel_actors::supervision::__private::with_causes;
-use umbel_actors::{AskError, methods};
 
+use crate::compat;
 use crate::error::CallError;
-
-/// The prefix that marks the message of an unexpected failure. It is part of the message because
-/// nodes and programs of earlier versions know no other field for it.
-const UNEXPECTED: &str = "unexpected error: ";
-
-/// The prefix of a code that holds the details of a failure, as JSON. There is no other field for them,
-/// for the same reason.
-const DETAILS: &str = "details:";
 
 /// A failure that a method returned: the request was executed, but not successfully.
 ///
@@ -33,8 +26,8 @@ const DETAILS: &str = "details:";
 /// Some errors are really answers, such as the error of a parser that reads the request. Create
 /// these with [`Failure::new`], or add a [code](Failure::code). The `?` operator also turns a
 /// [`CallError`] of another service into an answer: that call was already retried, and counts for
-/// the other service's breaker. The same holds for the error of a handle, unless it is an `Error::Ask`
-/// or an `Error::Durable`.
+/// the other service's breaker. The same holds for the error of a handle, unless it is an `Error::Ask`,
+/// an `Error::Durable` or an `Error::Classified`. A `Box` around these errors makes no difference.
 ///
 /// ```
 /// use umbel::services::Failure;
@@ -68,7 +61,7 @@ impl Failure {
         let mut message = message.into();
         // The text may repeat a part of the request, which must not turn the answer into an
         // unexpected failure.
-        let marks = message.len() - message.trim_start_matches(UNEXPECTED).len();
+        let marks = message.len() - compat::text(&message).len();
         message.drain(..marks);
         Self { message, code: None, is_transient: false }
     }
@@ -87,7 +80,7 @@ impl Failure {
     #[must_use]
     pub fn with_details<T: Serialize>(self, details: &T) -> Self {
         match crate::payload::exact_text(details) {
-            Some(json) => self.code(format!("{DETAILS}{json}")),
+            Some(json) => self.code(compat::code_of(&json)),
             None => self,
         }
     }
@@ -95,7 +88,7 @@ impl Failure {
     /// Returns the value of [`Failure::with_details`], if there is one and it is a `T`.
     #[must_use]
     pub fn details<T: DeserializeOwned>(&self) -> Option<T> {
-        serde_json::from_str(self.code.as_ref()?.strip_prefix(DETAILS)?).ok()
+        serde_json::from_str(compat::details_in(self.code.as_ref()?)?).ok()
     }
 
     /// Marks the failure as transient: nothing was done, and a retry may succeed.
@@ -110,16 +103,44 @@ impl Failure {
     /// method's own code. It is then unknown how much of the request was done.
     #[must_use]
     pub fn is_unexpected(&self) -> bool {
-        self.message.starts_with(UNEXPECTED)
+        compat::is_unexpected(&self.message)
+    }
+
+    /// Returns the class of the failure. Only an answer with a code or details is a refusal, because any
+    /// other may be the error of an inner call.
+    #[must_use]
+    pub fn class(&self) -> ErrorClass {
+        if self.is_transient {
+            ErrorClass::NotExecuted
+        } else if self.code.is_some() && !self.is_unexpected() {
+            ErrorClass::Refused
+        } else if compat::is_unknown(&self.message) {
+            ErrorClass::Unknown
+        } else {
+            ErrorClass::Internal
+        }
+    }
+
+    /// Gives an answer the class of a method's error, and keeps its details.
+    pub(crate) fn classified(self, why: ErrorReport) -> Self {
+        match why.class {
+            ErrorClass::Refused => self,
+            ErrorClass::NotExecuted => self.transient(),
+            ErrorClass::Unknown => {
+                Self { code: self.code, ..Self::unexpected(compat::unknown(why)) }
+            }
+            // This is not transient: unlike a turn, the method is not undone.
+            _ => Self { code: self.code, ..Self::unexpected(why) },
+        }
     }
 
     pub(crate) fn unexpected(why: impl fmt::Display) -> Self {
-        Self { message: format!("{UNEXPECTED}{why}"), ..Self::new("") }
+        Self { message: compat::unexpected(why), ..Self::new("") }
     }
 
     /// Returns the message without the mark of an unexpected failure.
     fn text(&self) -> &str {
-        self.message.trim_start_matches(UNEXPECTED)
+        compat::text(&self.message)
     }
 }
 
@@ -132,7 +153,7 @@ impl Retryable for Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.code.as_ref().filter(|code| !code.starts_with(DETAILS)) {
+        match self.code.as_ref().filter(|code| compat::details_in(code).is_none()) {
             Some(code) => write!(f, "{} ({code})", self.text()),
             None => f.write_str(self.text()),
         }
@@ -141,15 +162,19 @@ impl fmt::Display for Failure {
 
 impl<E: Error> From<E> for Failure {
     fn from(why: E) -> Self {
+        match why.source().and_then(|it| it.downcast_ref()) {
+            Some(ErrorClass::Unknown) => return Self::unexpected(compat::unknown(why)),
+            // Even if the inner call was not executed, this method may have done other work.
+            Some(_) => return Self::unexpected(why),
+            None => {}
+        }
         // `E` need not be `'static`, so it cannot be downcast.
-        let generic = |name: &'static str| name.split('<').next();
-        let is_of_handle = generic(type_name::<E>()) == generic(type_name::<methods::Error>());
-        if is_of_handle && !is_unanswered(&why) {
+        if guess::is::<E, methods::Error>() && !guess::is_unanswered(&why) {
             // The method has chosen this text as its answer, and may hide the causes from clients.
             return Self::new(why.to_string());
         }
         let message = with_causes(why.to_string(), why.source());
-        if type_name::<E>() == type_name::<CallError>() {
+        if guess::is::<E, CallError>() {
             return Self::new(message);
         }
         Self::unexpected(message)
@@ -168,17 +193,10 @@ impl From<Failure> for Box<dyn Error> {
     }
 }
 
-/// Returns whether the error of a handle says no more than that a call has no answer.
-fn is_unanswered(why: &dyn Error) -> bool {
-    why.source().is_some_and(|it| {
-        (it.is::<AskError>() || it.is::<methods::DurableError>())
-            && it.to_string() == why.to_string()
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use thiserror::Error;
+    use umbel_actors::AskError;
 
     use super::*;
 
@@ -207,7 +225,7 @@ mod tests {
 
     #[test]
     fn the_text_of_an_answer_cannot_make_it_unexpected() {
-        let asked = format!("{UNEXPECTED}{UNEXPECTED}tea");
+        let asked = compat::unexpected(compat::unexpected("tea"));
         let failure = Failure::new(format!("{asked} is not sold"));
         assert_eq!((failure.is_unexpected(), &*failure.message), (false, "tea is not sold"));
     }

@@ -94,7 +94,7 @@ fn execute<A: ServeKeyed, M: KeyedMethod<A>>(
 fn call_error(why: Error<Failure>, context: &CallContext) -> CallError {
     let CallContext { service, method, begun, .. } = context;
     match why {
-        Error::Failed(failure) => CallError::Failed(failure),
+        Error::Failed(failure) | Error::Classified(failure, _) => CallError::Failed(failure),
         _ if !why.was_not_handled() => match why {
             Error::Durable(DurableError::Unknown(why)) => CallError::Lost { why },
             _ => CallError::Lost { why: why.to_string() },

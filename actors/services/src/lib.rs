@@ -84,6 +84,7 @@
 mod call;
 mod callers;
 mod chain;
+mod compat;
 mod config;
 mod directory;
 mod error;

@@ -8,15 +8,15 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use umbel_actors::__private::methods::{Asking, EntityPath, ErrorReport, Route, name_of};
+use umbel_actors::__private::methods::{Asking, EntityPath, Route, name_of};
 use umbel_actors::System;
 use umbel_actors::methods::{
-    self, Call, ErrOf, Error, ErrorChain, Interface, Invocation, Responder, Returns, ServiceError,
-    Target,
+    self, Call, ErrOf, Error, ErrorChain, ErrorClass, Interface, Invocation, Responder, Returns,
+    ServiceError, Target,
 };
 
 use crate::call::CallContext;
-use crate::error::{CallError, Executed};
+use crate::error::CallError;
 use crate::failure::Failure;
 use crate::host::ServiceHost;
 use crate::method::Method;
@@ -83,7 +83,7 @@ pub type Sending<'a> = BoxFuture<'a, Result<(), Error>>;
 /// Returns the host of a service that passes each call to the handle that `choose` returns.
 ///
 /// `choose` gets the call's context, so the caller's identity can select an entity. An ask whose outcome
-/// is unknown is [`Executed::Unknown`] for the caller.
+/// is unknown is [`Executed::Unknown`](crate::Executed::Unknown) for the caller.
 pub fn serve<A: Serve, H: AsRef<Target<A>>>(
     name: impl Into<Arc<str>>,
     choose: impl Fn(&CallContext) -> H + Send + Sync + 'static,
@@ -104,7 +104,7 @@ impl<A: Serve, M: ServedMethod<A>> Handle<M> for Served<A> {
         let target = self.0(call);
         let within = call.remaining().min(target.deadline().unwrap_or(Duration::MAX));
         Call::new(&target, request).within(within).await.map_err(|why| match why {
-            Error::Failed(why) => failure::<A, M>(why),
+            Error::Failed(why) | Error::Classified(why, _) => failure::<A, M>(why),
             why if why.was_not_handled() => Failure::new(why.to_string()).transient(),
             why => Failure::unexpected(why),
         })
@@ -186,14 +186,9 @@ pub(crate) fn failure<A: Interface, M: methods::Method<A, Returns: ServedReturns
     if !any.downcast_ref().is_none_or(ErrorChain::is_unexpected) {
         return answer;
     }
-    unexpected_if_retryable(answer, M::error_in(M::Returns::join(Err(why))))
-}
-
-/// The failure is not marked as transient: unlike a turn, the method is not undone.
-fn unexpected_if_retryable(answer: Failure, report: Option<ErrorReport>) -> Failure {
-    match report {
-        Some(why) if why.is_retryable => Failure { code: answer.code, ..Failure::unexpected(why) },
-        _ => answer,
+    match M::error_in(M::Returns::join(Err(why))) {
+        Some(report) => answer.classified(report),
+        None => answer,
     }
 }
 
@@ -206,14 +201,11 @@ fn own_error<E: DeserializeOwned + 'static>(why: &CallError) -> Option<E> {
 }
 
 fn error(why: CallError) -> Error {
-    let is_transient = matches!(&why, CallError::Failed(failure) if failure.is_transient);
     match why {
         CallError::NoSuchMethod { .. } | CallError::BadRequest { .. } => {
             Error::Unsupported(why.to_string())
         }
-        _ if is_transient || why.executed() == Executed::No => {
-            Error::Service(ServiceError::unhandled(why))
-        }
+        _ if why.class() == ErrorClass::NotExecuted => Error::Service(ServiceError::unhandled(why)),
         _ => Error::Service(ServiceError::new(why)),
     }
 }

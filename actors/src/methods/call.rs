@@ -12,7 +12,7 @@ use super::responder::Caller;
 use super::returns::{AnswerOf, ErrOf, OkOf, name};
 use super::route::Route;
 use super::routed_ask::RoutedAsk;
-use super::{Error, Interface, Invocation, Method, Responder, Returns, Target};
+use super::{Error, ErrorClass, Interface, Invocation, Method, Responder, Returns, Target};
 use crate::address::{Ask, Compose};
 use crate::ask::reply::Reply;
 
@@ -179,13 +179,25 @@ pub(super) fn ask_by<'a, A: Interface, M: Method<A>>(
 
 /// Returns the value or the error of a method, or else the error of its call.
 #[inline]
-pub(super) fn result<R: Returns>(
-    outcome: Result<R::Answer, Error>,
-) -> Result<R::Ok, Error<R::Err>> {
+pub(super) fn result<A: Interface, M: Method<A>>(
+    outcome: Result<AnswerOf<A, M>, Error>,
+) -> Result<OkOf<A, M>, Error<ErrOf<A, M>>> {
     match outcome {
-        Ok(answer) => R::split(answer).map_err(Error::Failed),
+        Ok(answer) => split::<A, M>(answer),
         Err(why) => Err(widen(why)),
     }
+}
+
+/// Returns the value or the error of a method. Later code is generic, and cannot ask the error for its class.
+#[inline]
+fn split<A: Interface, M: Method<A>>(
+    answer: AnswerOf<A, M>,
+) -> Result<OkOf<A, M>, Error<ErrOf<A, M>>> {
+    let class = M::error_class(&answer);
+    M::Returns::split(answer).map_err(|why| match class {
+        None | Some(ErrorClass::Refused) => Error::Failed(why),
+        Some(class) => Error::Classified(why, class),
+    })
 }
 
 pub(super) fn widen<E>(why: Error) -> Error<E> {
@@ -226,7 +238,7 @@ impl<A: Interface, M: Method<A>> Future for CallFuture<'_, A, M> {
         match &mut self.get_mut().0 {
             Way::Direct(ask) if const { !A::IS_ALWAYS_ROUTED } => {
                 Poll::Ready(match ready!(Pin::new(ask).poll(cx)) {
-                    Ok(answer) => M::Returns::split(answer).map_err(Error::Failed),
+                    Ok(answer) => split::<A, M>(answer),
                     Err(why) => {
                         #[cfg(feature = "simulation")]
                         crate::simulation::failed(name::<A, M>(), &why);
@@ -234,7 +246,7 @@ impl<A: Interface, M: Method<A>> Future for CallFuture<'_, A, M> {
                     }
                 })
             }
-            way => Poll::Ready(result::<M::Returns>(ready!(way.poll_routed(cx)))),
+            way => Poll::Ready(result::<A, M>(ready!(way.poll_routed(cx)))),
         }
     }
 }

@@ -45,7 +45,10 @@ impl ErrorChain {
 
     /// Copies the error of a call that a method passes on.
     pub(super) fn of_call<E: fmt::Display + 'static>(why: super::Error<E>) -> Self {
-        let is_unexpected = matches!(why, super::Error::Ask(_) | super::Error::Durable(_));
+        let is_unexpected = matches!(
+            why,
+            super::Error::Ask(_) | super::Error::Durable(_) | super::Error::Classified(..)
+        );
         Self::of(Flat { texts: texts(&why), is_unexpected })
     }
 

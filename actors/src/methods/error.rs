@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use umbel_derive::DebugAsDisplay;
 
+use super::ErrorClass;
 use super::carrier::source_of;
 use crate::error::{AskError, TellError};
 
@@ -30,6 +31,8 @@ pub enum Error<E = Never> {
     Service(ServiceError),
     /// A durable actor has committed no turn for the call, or it is unknown whether it has.
     Durable(DurableError),
+    /// The method has returned this error, whose type [states](super::Classify) that it is no refusal.
+    Classified(E, ErrorClass),
 }
 
 /// The reason why a request to a durable actor has no answer. The request can have taken effect only
@@ -53,7 +56,7 @@ pub enum DurableError {
     /// The actor has answered another message under the same id.
     #[error("the id was used for another message; this one was not handled")]
     IdReused,
-    /// The actor had no holder, no room or no database in time.
+    /// The actor had no holder, no room or no database in time, or its method states that it has done nothing.
     #[error("{0}; the request has not taken effect")]
     Unavailable(String),
     /// The request may have taken effect, or may still do so. Repeat it only under an id.
@@ -74,10 +77,12 @@ pub struct ServiceError {
 
 impl<E> Error<E> {
     /// Returns whether the method has certainly not run and will not, so that it is safe to call again.
+    /// A method that states [`ErrorClass::NotExecuted`] counts as not run.
     #[must_use]
     pub fn was_not_handled(&self) -> bool {
         match self {
             Self::Failed(_) => false,
+            Self::Classified(_, class) => *class == ErrorClass::NotExecuted,
             Self::Unsupported(_) => true,
             Self::Ask(why) => why.was_not_handled(),
             Self::Service(why) => why.was_not_handled,
@@ -97,6 +102,7 @@ impl<E> Error<E> {
     pub fn map<F>(self, convert: impl FnOnce(E) -> F) -> Error<F> {
         match self {
             Self::Failed(why) => Error::Failed(convert(why)),
+            Self::Classified(why, class) => Error::Classified(convert(why), class),
             Self::Unsupported(why) => Error::Unsupported(why),
             Self::Ask(why) => Error::Ask(why),
             Self::Service(why) => Error::Service(why),
@@ -105,7 +111,31 @@ impl<E> Error<E> {
     }
 }
 
+impl AskError {
+    /// Returns the class of the error.
+    #[must_use]
+    pub fn class(&self) -> ErrorClass {
+        match self {
+            Self::TimedOut(_) | Self::LinkLost(_) | Self::Dropped => ErrorClass::Unknown,
+            _ if self.was_not_handled() => ErrorClass::NotExecuted,
+            _ => ErrorClass::Internal,
+        }
+    }
+}
+
 impl DurableError {
+    /// Returns the class of the error.
+    #[must_use]
+    pub fn class(&self) -> ErrorClass {
+        match self {
+            Self::Failed(_) | Self::Unreadable(_) => ErrorClass::Internal,
+            Self::Undecodable(_) | Self::Invalid(_) | Self::IdReused | Self::Unavailable(_) => {
+                ErrorClass::NotExecuted
+            }
+            Self::Unknown(_) => ErrorClass::Unknown,
+        }
+    }
+
     /// Returns the error of a call that a purge has ended. Nodes compare its text, so that never changes.
     #[doc(hidden)]
     #[must_use]
@@ -177,7 +207,7 @@ impl<E: fmt::Display> From<Error<E>> for String {
 impl<E: fmt::Display> fmt::Display for Error<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Failed(why) => why.fmt(f),
+            Self::Failed(why) | Self::Classified(why, _) => why.fmt(f),
             Self::Unsupported(why) => AskError::Unsupported(why.clone()).fmt(f),
             Self::Ask(why) => why.fmt(f),
             Self::Service(why) => why.fmt(f),
@@ -199,6 +229,8 @@ impl<E: fmt::Display> StdError for Error<E> {
             Self::Ask(why) => Some(why),
             Self::Durable(why) => Some(why),
             Self::Failed(why) => source_of(why),
+            // Code that does not know `E` finds the class there.
+            Self::Classified(why, class) => source_of(why).or(Some(class)),
             Self::Unsupported(_) | Self::Service(_) => None,
         }
     }

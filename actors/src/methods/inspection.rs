@@ -1,7 +1,7 @@
 //! The search for the error in a method's answer, by the answer's type and not by its name.
 //!
 //! Generic code cannot ask whether a type is a `Result`, or which traits its error has. Generated code
-//! knows the type, and calls `(&&&&&&Answered(&answer)).umbel_error()`. Of the implementations that apply, the
+//! knows the type, and calls `(&&&&&&&Answered(&answer)).umbel_error()`. Of the implementations that apply, the
 //! compiler then chooses the one with the most references.
 
 use std::any::type_name;
@@ -11,19 +11,21 @@ use std::time::Duration;
 
 use umbel_supervision::__private::with_causes;
 
+use super::{Classify, ErrorClass};
+
 /// The error of a method, without its type.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ErrorReport {
     /// The text of the error and of its causes.
     pub text: String,
-    /// True if another attempt may succeed.
-    pub is_retryable: bool,
+    /// The class. Unless the error is a refusal, another attempt may succeed.
+    pub class: ErrorClass,
     /// The time for which that attempt must wait.
     pub delay: Option<Duration>,
 }
 
-/// An error that knows whether another attempt may succeed.
+/// One of Umbel's errors that knows whether another attempt may succeed. Callers always get it as `Failed`.
 pub trait Retryable: Display {
     /// Returns whether another attempt may succeed.
     fn is_retryable(&self) -> bool;
@@ -42,28 +44,51 @@ pub struct Answered<'a, T>(pub &'a T);
 pub trait Inspect {
     /// Returns the error, if the answer is an `Err`. The name must differ from those in a program's own traits.
     fn umbel_error(&self) -> Option<ErrorReport>;
+
+    /// Returns the class of the error, if the answer is an `Err` whose type states one.
+    #[inline]
+    fn umbel_class(&self) -> Option<ErrorClass> {
+        None
+    }
 }
 
 impl ErrorReport {
     /// Creates the report of an error that is final.
     pub fn new(why: &dyn Display) -> Self {
-        Self { text: why.to_string(), is_retryable: false, delay: None }
+        Self { text: why.to_string(), class: ErrorClass::Refused, delay: None }
     }
 
     /// Creates the report of an error that is final, and may have causes.
     fn of_error(why: &dyn Error) -> Self {
-        Self { text: with_causes(why.to_string(), why.source()), is_retryable: false, delay: None }
+        Self {
+            text: with_causes(why.to_string(), why.source()),
+            class: ErrorClass::Refused,
+            delay: None,
+        }
     }
 
     /// Creates the report of an error that may not be final. Its alternate format has its causes.
     pub fn of_retryable(why: &dyn Retryable) -> Self {
-        Self { text: format!("{why:#}"), is_retryable: why.is_retryable(), delay: why.delay() }
+        let class = if why.is_retryable() { ErrorClass::Internal } else { ErrorClass::Refused };
+        Self { text: format!("{why:#}"), class, delay: why.delay() }
     }
 }
 
 impl Display for ErrorReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
+    }
+}
+
+impl<T, E: Classify> Inspect for &&&&&&Answered<'_, Result<T, E>> {
+    fn umbel_error(&self) -> Option<ErrorReport> {
+        let why = self.0.as_ref().err()?;
+        Some(ErrorReport { class: why.class(), ..ErrorReport::of_error(why) })
+    }
+
+    #[inline]
+    fn umbel_class(&self) -> Option<ErrorClass> {
+        self.0.as_ref().err().map(E::class)
     }
 }
 

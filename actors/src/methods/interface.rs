@@ -2,7 +2,7 @@
 
 use super::inspection::ErrorReport;
 use super::watchers::Access;
-use super::{AnswerOf, Encoding, Invocation, Responder, Returns, Target};
+use super::{AnswerOf, Encoding, ErrorClass, Invocation, Responder, Returns, Target};
 use crate::mailbox::caller::Caller;
 use crate::simple::ActorResult;
 
@@ -80,6 +80,12 @@ pub trait Method<A: Interface>: Sized + Send + 'static {
 
     /// Creates the variant of this method.
     fn call(self, responder: Responder<A, Self>) -> A::Calls;
+
+    /// Returns the class of the error in an answer, if its type [states](super::Classify) one.
+    #[inline]
+    fn error_class(_: &AnswerOf<A, Self>) -> Option<ErrorClass> {
+        None
+    }
 
     /// Returns the error in an answer. The attribute also finds that of a `Result` with another name.
     #[doc(hidden)]

@@ -90,7 +90,7 @@ impl<'a, A: Interface, M: Method<A>> IntoFuture for Once<'a, A, M> {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let (route, Call { arguments, within, .. }) = (self.route().map_err(widen)?, self.call);
-            result::<M::Returns>(ask_by(route, arguments, Some(&self.id), within).await)
+            result::<A, M>(ask_by(route, arguments, Some(&self.id), within).await)
         })
     }
 }

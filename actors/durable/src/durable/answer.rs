@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use umbel_actors::__private::methods::ErrorReport;
-use umbel_actors::methods::{Interface, Method, RemoteReturns, Responder};
+use umbel_actors::methods::{ErrorClass, Interface, Method, RemoteReturns, Responder};
 
 use super::turn::Turn;
 use super::{Durable, Failure};
@@ -61,7 +61,7 @@ impl Answerer {
 ///
 /// Any `Err` undoes the turn. A [`Failure`] fails it, and any other error is the answer: see [`Turn::refuse`].
 /// Unlike the attribute, this function does not look into a [`Value`](umbel_actors::methods::Value), and does
-/// not know the failures of services.
+/// not know the failures of services, or the class that an error states.
 ///
 /// # Errors
 /// Returns the method's [`Failure`], and fails if JSON cannot hold the value.
@@ -78,7 +78,7 @@ pub fn answer<R: RemoteReturns, A: Durable>(
     checked::<R, A>(error, R::join(result), turn)
 }
 
-/// Converts a value as [`answer`] does. `error` is its error, and any retryable one fails the turn.
+/// Converts a value as [`answer`] does. `error` is its error, and any but a refusal fails the turn.
 #[doc(hidden)]
 pub fn answer_by<R: RemoteReturns, A: Durable>(
     error: Option<ErrorReport>,
@@ -110,8 +110,10 @@ fn encode(
     refusal: &mut Option<String>,
 ) -> Result<Json, Failure> {
     match error {
-        Some(why) if why.is_retryable => return Err(Failure { why: why.text, delay: why.delay }),
-        Some(why) => *refusal = Some(why.text),
+        Some(why) if why.class == ErrorClass::Refused => *refusal = Some(why.text),
+        Some(why) => {
+            return Err(Failure { why: why.text, delay: why.delay, class: Some(why.class) });
+        }
         None => {}
     }
     Json::new(result).map_err(|why| Failure::new(format!("the answer cannot be stored: {why}")))

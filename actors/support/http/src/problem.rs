@@ -41,6 +41,9 @@ const TEXT_BYTES_MAX: u64 = 4096;
 /// So does a `Failure` without a code, which may be the error of an inner call. If that call has timed
 /// out or was lost, the status is 504.
 ///
+/// An error type of your own that also holds other errors than refusals must implement
+/// [`Classify`](umbel_actors::methods::Classify). Otherwise the client sees their text, too.
+///
 /// The error is logged. For 503 and for 504, each thread warns at most once in 10 s, and logs the
 /// other errors at the level `debug`. The field `unsaid` of the next warning counts them.
 ///

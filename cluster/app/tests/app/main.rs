@@ -7,6 +7,7 @@ mod cancelled_end;
 mod code;
 mod deployments;
 mod durable_traces;
+mod error_classes;
 mod fixture;
 mod http_calls;
 mod http_ends;

@@ -1,6 +1,6 @@
 //! The causes of a method's error, after its caller has passed it on by `?`.
 
-use umbel::methods::{DurableError, Error};
+use umbel::methods::{DurableError, Error, ErrorClass};
 
 use super::manual::{BOTH, assert_everywhere, assert_row};
 use super::subject::{Handle, on};
@@ -30,6 +30,17 @@ fn an_error_of_any_type_keeps_its_causes() {
                 "fails the turn"
             }
             other => panic!("{other:?}"),
+        }
+    });
+}
+
+#[test]
+fn an_error_keeps_the_class_that_its_type_states() {
+    assert_everywhere(ErrorClass::Unknown, async |site| {
+        match on!(site.subject, it => it.pay_in_doubt().await.unwrap_err()) {
+            Error::Classified(_, class) => class,
+            Error::Durable(why) => why.class(),
+            other => panic!("{other}"),
         }
     });
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::sleep;
 use umbel::ActorResult;
-use umbel::methods::Error;
+use umbel::methods::{Classify, Error, ErrorClass};
 
 /// A handle to the subject. That of a durable actor has a type of its own.
 #[derive(Clone)]
@@ -105,6 +105,17 @@ pub(super) fn declined() -> Declined {
     Declined(Some(Box::new(Declined(None, "the card has expired".into()))), "cannot pay".into())
 }
 
+/// An error that states its class.
+#[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]
+#[error("the bank has not answered")]
+pub(super) struct Silence;
+
+impl Classify for Silence {
+    fn class(&self) -> ErrorClass {
+        ErrorClass::Unknown
+    }
+}
+
 type Payment = Result<(), Declined>;
 
 macro_rules! subject {
@@ -173,6 +184,10 @@ macro_rules! subject {
             pub fn pay_by_alias(&mut self) -> Payment {
                 self.count += 1;
                 Err(declined())
+            }
+
+            pub fn pay_in_doubt(&self) -> Result<(), Silence> {
+                Err(Silence)
             }
 
             pub fn echo(&self, form: Form) -> Form {

@@ -190,6 +190,7 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
         fn error_in(answer: #answer) -> ::core::option::Option<::umbel::__private::ErrorReport> #error
     };
     let error_in = at(answer.span(), error_in);
+    let error_class = method.is_fallible.then(|| error_class(method));
     let span = method.ident.span();
     let (subject, calls) = (at(span, subject), at(span, calls));
     quote_spanned! {span=>
@@ -208,11 +209,25 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
             }
 
             #error_in
+            #error_class
         }
         #quiet
         #clone
         #watchable
     }
+}
+
+/// Returns `Method::error_class`.
+fn error_class(method: &Method) -> TokenStream {
+    let answer = &method.answer;
+    let function = quote! {
+        #[inline]
+        fn error_class(answer: &#answer) -> ::core::option::Option<::umbel::methods::ErrorClass> {
+            use ::umbel::__private::Inspect as _;
+            (&&&&&&&::umbel::__private::Answered(answer)).umbel_class()
+        }
+    };
+    at(answer.span(), function)
 }
 
 /// Returns the struct that a service takes for a method.

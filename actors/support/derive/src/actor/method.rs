@@ -35,7 +35,7 @@ pub(super) struct Method {
     /// The number of types around that stream, if there is one.
     pub(super) stream_depth: Option<usize>,
     /// True if the answer has the name of a `Result`.
-    is_fallible: bool,
+    pub(super) is_fallible: bool,
     /// The function from the returned value to the answer, if their types may differ.
     pub(super) conversion: Option<TokenStream>,
 }
@@ -215,7 +215,7 @@ impl Method {
 pub(super) fn error_in_answer() -> TokenStream {
     quote! {{
         use ::umbel::__private::Inspect as _;
-        (&&&&&&::umbel::__private::Answered(&answer)).umbel_error()
+        (&&&&&&&::umbel::__private::Answered(&answer)).umbel_error()
     }}
 }
 

@@ -3,7 +3,6 @@
 //! There is no conversion from every `Error`, because it would conflict with those that programs
 //! write for their own types.
 
-use std::any::type_name;
 use std::cell::RefCell;
 use std::error::Error as StdError;
 use std::fmt::Display;
@@ -11,43 +10,17 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use tokio::time::Instant;
-use umbel_actors::__private::LogThrottle;
+use umbel_actors::__private::{LogThrottle, guess};
 use umbel_actors::live::FeedError;
-use umbel_actors::methods::{DurableError, Error};
-use umbel_actors::supervision::__private::with_causes;
+use umbel_actors::methods::{DurableError, Error, ErrorClass};
+use umbel_actors::supervision::__private::{causes, with_causes};
 use umbel_actors::{AskError, TellError};
 #[cfg(feature = "database")]
 use umbel_database::OperationError;
 #[cfg(feature = "services")]
-use umbel_services::{CallError, Executed, Failure};
+use umbel_services::{CallError, Failure};
 
 use super::Problem;
-
-/// The paths of error types whose text was not written for clients. A method's error needs only
-/// `Display`, so its name is all that is known of it.
-const INTERNAL_TYPES: &[&str] = &[
-    "alloc::boxed::Box<dyn ",
-    "alloc::sync::Arc<",
-    "anyhow::",
-    "eyre::",
-    "reqwest::",
-    "serde_json::",
-    "sqlx_core::",
-    "core::io::",
-    "std::",
-    "tokio::",
-    "umbel_actors::",
-    "umbel_agents::",
-    "umbel_database::",
-    "umbel_durable::",
-    "umbel_ownership::",
-    "umbel_services::",
-];
-
-/// The ends of the texts of calls that have timed out or were lost.
-#[cfg(feature = "services")]
-const UNKNOWN_ENDINGS: &[&str] =
-    &[" was executed is unknown", " was handled is unknown", " has taken effect is unknown"];
 
 /// Logs an outcome that an overload or an outage gives to many requests at once.
 fn warn(outcome: &'static str, why: &dyn Display) {
@@ -86,8 +59,18 @@ fn unknown(why: impl Display) -> Problem {
         .detail("whether the operation was executed is unknown")
 }
 
-fn internal(why: &dyn StdError) -> Problem {
-    Problem::internal(with_causes(why.to_string(), why.source()))
+/// Logs an error, and returns the problem of its class, which does not show its text.
+fn of_class(class: ErrorClass, why: impl Display) -> Problem {
+    match class {
+        ErrorClass::Refused => refused(why),
+        ErrorClass::NotExecuted => not_executed(why),
+        ErrorClass::Unknown => unknown(why),
+        _ => Problem::internal(why),
+    }
+}
+
+fn full_text(why: &dyn StdError) -> String {
+    with_causes(why.to_string(), why.source())
 }
 
 impl<E: Display + 'static> From<Error<E>> for Problem {
@@ -104,11 +87,12 @@ impl<E: Display + 'static> From<Error<E>> for Problem {
                 if let Some(failure) = (why as &dyn std::any::Any).downcast_ref::<Failure>() {
                     return failure.clone().into();
                 }
-                match INTERNAL_TYPES.iter().any(|path| type_name::<E>().starts_with(path)) {
-                    true => internal(&error),
-                    false => refused(why).detail(why.to_string()),
+                match guess::class_of::<E>() {
+                    ErrorClass::Refused => refused(why).detail(why.to_string()),
+                    class => of_class(class, full_text(&error)),
                 }
             }
+            Error::Classified(_, class) => of_class(class, full_text(&error)),
             _ if error.was_not_handled() => not_executed(error),
             _ => unknown(error),
         }
@@ -119,9 +103,7 @@ impl From<AskError> for Problem {
     fn from(why: AskError) -> Self {
         match why {
             AskError::Unencodable(_) => invalid(why),
-            AskError::TimedOut(_) | AskError::LinkLost(_) | AskError::Dropped => unknown(why),
-            _ if why.was_not_handled() => not_executed(why),
-            _ => Self::internal(why),
+            _ => of_class(why.class(), why),
         }
     }
 }
@@ -153,9 +135,7 @@ impl From<DurableError> for Problem {
             DurableError::IdReused => {
                 invalid(why).detail("the idempotency key was used for another request")
             }
-            DurableError::Unavailable(_) | DurableError::Undecodable(_) => not_executed(why),
-            DurableError::Unknown(_) => unknown(why),
-            _ => Self::internal(why),
+            _ => of_class(why.class(), why),
         }
     }
 }
@@ -169,9 +149,7 @@ impl From<CallError> for Problem {
             CallError::Rejected { again_after: Some(wait), .. } => {
                 not_executed(why).retry_after(wait)
             }
-            CallError::TimedOut { .. } | CallError::Lost { .. } => unknown(why),
-            _ if why.executed() == Executed::No => not_executed(why),
-            _ => Self::internal(why),
+            _ => of_class(why.class(), why),
         }
     }
 }
@@ -179,16 +157,16 @@ impl From<CallError> for Problem {
 #[cfg(feature = "services")]
 impl From<Failure> for Problem {
     fn from(why: Failure) -> Self {
-        match &why.code {
-            _ if why.is_transient => not_executed(why),
-            _ if why.is_unexpected() => Self::internal(why),
-            Some(code) if why.details::<serde::de::IgnoredAny>().is_none() => {
+        match (why.class(), &why.code) {
+            (ErrorClass::Refused, Some(code))
+                if why.details::<serde::de::IgnoredAny>().is_none() =>
+            {
                 refused(&why).detail(&why.message).with("code", code.as_str().into())
             }
-            Some(_) => refused(why),
-            // `?` keeps only the text of an inner call's error, so this need not be a refusal.
-            None if UNKNOWN_ENDINGS.iter().any(|it| why.message.ends_with(it)) => unknown(why),
-            None => Self::internal(format!("{why} (if this is a refusal, add `Failure::code`)")),
+            (ErrorClass::Internal, None) if !why.is_unexpected() => {
+                Self::internal(format!("{why} (if this is a refusal, add `Failure::code`)"))
+            }
+            (class, _) => of_class(class, why),
         }
     }
 }
@@ -210,13 +188,14 @@ fn of_operation(why: &OperationError) -> Problem {
     }
 }
 
-/// Returns the problem of a call's error if `why` is one, and otherwise status 500.
+/// Returns the problem of a call's error if `why` is one, and otherwise that of its causes.
 fn of_any(why: &(dyn StdError + 'static)) -> Problem {
     fn of<E>(why: &(dyn StdError + 'static)) -> Option<Problem>
     where
         E: StdError + Clone + Into<Problem> + 'static,
     {
-        why.downcast_ref::<E>().cloned().map(Into::into)
+        let boxed = || why.downcast_ref::<Box<E>>().map(Box::as_ref);
+        why.downcast_ref::<E>().or_else(boxed).cloned().map(Into::into)
     }
     #[cfg(feature = "database")]
     if let Some(why) = why.downcast_ref::<OperationError>() {
@@ -232,7 +211,26 @@ fn of_any(why: &(dyn StdError + 'static)) -> Problem {
         #[cfg(feature = "services")]
         of::<Error<Failure>>,
     ];
-    known.iter().find_map(|of| of(why)).unwrap_or_else(|| internal(why))
+    known.iter().find_map(|of| of(why)).unwrap_or_else(|| of_causes(why))
+}
+
+/// Keeps the unknown outcome of an inner call. Its other classes need not hold for the code that has made it.
+fn of_causes(why: &(dyn StdError + 'static)) -> Problem {
+    match causes(Some(why)).find_map(class_of) {
+        Some(ErrorClass::Unknown) => unknown(full_text(why)),
+        _ => Problem::internal(full_text(why)),
+    }
+}
+
+fn class_of(why: &(dyn StdError + 'static)) -> Option<ErrorClass> {
+    #[cfg(feature = "services")]
+    if let Some(why) = why.downcast_ref::<CallError>() {
+        return Some(why.class());
+    }
+    why.downcast_ref()
+        .copied()
+        .or_else(|| why.downcast_ref().map(AskError::class))
+        .or_else(|| why.downcast_ref().map(DurableError::class))
 }
 
 impl From<Box<dyn StdError + Send + Sync>> for Problem {

@@ -1,0 +1,45 @@
+//! The facts that a [`Failure`](crate::Failure) has in its texts.
+//!
+//! Programs build that struct from its three fields, and nodes encode them by position. So it cannot gain a
+//! field, and these marks never change.
+
+use std::fmt::Display;
+
+/// The beginning of the message of an unexpected failure.
+const UNEXPECTED: &str = "unexpected error: ";
+
+/// The ends of the messages of calls that have timed out or were lost.
+const UNKNOWN: [&str; 3] =
+    [" was executed is unknown", " was handled is unknown", " has taken effect is unknown"];
+
+/// The beginning of a code that holds the details of a failure, as JSON.
+const DETAILS: &str = "details:";
+
+pub(crate) fn unexpected(text: impl Display) -> String {
+    format!("{UNEXPECTED}{text}")
+}
+
+pub(crate) fn is_unexpected(message: &str) -> bool {
+    message.starts_with(UNEXPECTED)
+}
+
+/// Returns a message without the mark of an unexpected failure.
+pub(crate) fn text(message: &str) -> &str {
+    message.trim_start_matches(UNEXPECTED)
+}
+
+pub(crate) fn unknown(text: impl Display) -> String {
+    format!("{text}; whether the request{}", UNKNOWN[0])
+}
+
+pub(crate) fn is_unknown(message: &str) -> bool {
+    UNKNOWN.iter().any(|end| message.ends_with(end))
+}
+
+pub(crate) fn code_of(details: &str) -> String {
+    format!("{DETAILS}{details}")
+}
+
+pub(crate) fn details_in(code: &str) -> Option<&str> {
+    code.strip_prefix(DETAILS)
+}
