@@ -59,6 +59,7 @@ mod budget;
 mod builder;
 mod builtin;
 mod bus;
+mod compat;
 mod config;
 mod console;
 mod control;

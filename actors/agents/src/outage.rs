@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use umbel_actors::Backoff;
 
-use crate::{Outcome, ToolError};
+use crate::{Outcome, ToolError, compat};
 
 const BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(250), Duration::from_secs(5));
 
@@ -15,12 +15,6 @@ const PATIENCE_MAX: Duration = Duration::from_secs(600);
 
 /// The length from which an attempt without an answer shows an outage, such as a commit that hangs.
 const SILENCE: Duration = Duration::from_secs(10);
-
-/// The end of the text of an error that may pass. [`ToolError`] cannot gain a variant.
-const MARK: &str = "; the tool is unavailable for now";
-
-/// The beginning of the warning that names a tool. Nodes of earlier releases keep a warning, and would drop a field.
-pub(crate) const GIVEN_UP: &str = "the turn went on without the unavailable tool ";
 
 /// The beginning of an entry of `Status::waits_for` between two attempts at a tool call.
 pub(crate) const RECOVERY_OF: &str = "the recovery of the tool ";
@@ -31,16 +25,16 @@ impl ToolError {
     /// The agent repeats the call with back-off, for up to half of the turn's remaining time. It does so even if the
     /// tool is not idempotent.
     pub fn unavailable(why: impl Display) -> Self {
-        Self::NotExecuted(format!("{why}{MARK}"))
+        Self::NotExecuted(compat::outage(why))
     }
 
     /// Returns the error for an idempotent tool that went away, perhaps after it ran.
     pub(crate) fn lost(why: impl Display) -> Self {
-        Self::Unknown(format!("{why}{MARK}"))
+        Self::Unknown(compat::outage(why))
     }
 
     pub(crate) fn is_outage(&self) -> bool {
-        matches!(self, Self::NotExecuted(why) | Self::Unknown(why) if why.ends_with(MARK))
+        matches!(self, Self::NotExecuted(why) | Self::Unknown(why) if compat::is_outage(why))
     }
 
     /// Returns whether an outage has kept the attempt from running.
@@ -55,7 +49,7 @@ impl Outcome {
     /// Their work may be undone, although the model has answered. The prompt's id keeps this outcome, so a further
     /// attempt needs a new id.
     pub fn unavailable_tools(&self) -> BTreeSet<&str> {
-        self.warnings.iter().filter_map(|it| it.strip_prefix(GIVEN_UP)).collect()
+        self.warnings.iter().filter_map(|it| compat::given_up_in(it)).collect()
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) use self::item::{Call, Grant, Item, Started};
 pub(crate) use self::unanswered::Omission;
 use self::unanswered::Unanswered;
 use crate::budget::Cost;
-use crate::outage::GIVEN_UP;
+use crate::compat::given_up_in;
 use crate::text::clip;
 use crate::{
     ApprovalRequest, Budget, CachedTokens, End, Labels, Outcome, Prompt, Recalled, Spent, ToolCall,
@@ -334,7 +334,7 @@ impl Session {
             (turn.spent(), turn.recalled.unwrap_or_default());
         warnings.extend(turn.warnings);
         // Each of these follows from an earlier warning, which says more.
-        warnings.sort_by_key(|it| it.starts_with(GIVEN_UP));
+        warnings.sort_by_key(|it| given_up_in(it).is_some());
         shorten(&mut warnings);
         let mut seen = BTreeSet::new();
         let sources =
@@ -434,7 +434,7 @@ impl OpenTurn {
 /// Drops the last warnings over the limit, but keeps those of [`Outcome::unavailable_tools`].
 fn shorten(warnings: &mut Vec<String>) {
     while warnings.len() > WARNINGS_MAX {
-        let last = warnings.iter().rposition(|it| !it.starts_with(GIVEN_UP));
+        let last = warnings.iter().rposition(|it| given_up_in(it).is_none());
         warnings.remove(last.unwrap_or(WARNINGS_MAX));
     }
 }

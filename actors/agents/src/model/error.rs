@@ -5,6 +5,8 @@ use std::time::Duration;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
+use crate::compat;
+
 /// The reason why a model gave no answer.
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -72,7 +74,7 @@ impl ModelError {
     /// Returns whether the status was 500, which stands for an outage or for a request that breaks the server.
     pub(crate) fn is_internal(&self) -> bool {
         match self {
-            Self::Unavailable { why, .. } => why.ends_with("status 500"),
+            Self::Unavailable { why, .. } => compat::is_status_500(why),
             other => matches!(other, Self::Refused { status: 500, .. }),
         }
     }

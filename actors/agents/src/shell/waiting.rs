@@ -7,8 +7,9 @@ use std::time::Duration;
 use tracing::Span;
 
 use super::work::{Work, unknown};
+use crate::compat::given_up;
 use crate::mail::{Done, Miss};
-use crate::outage::{GIVEN_UP, Times};
+use crate::outage::Times;
 use crate::session::{Change, Started};
 use crate::text::matches;
 use crate::turn::Step;
@@ -78,7 +79,7 @@ impl Work {
         self.returned(at, result);
         if is_outage && self.outages.given_up.insert(tool.clone()) {
             tracing::warn!(target: "umbel::agent", kind = self.session.kind, tool, "a turn goes on without an unavailable tool");
-            self.change(Change::warning(format!("{GIVEN_UP}{tool}")));
+            self.change(Change::warning(given_up(&tool)));
         }
     }
 

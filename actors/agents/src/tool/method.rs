@@ -8,14 +8,13 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde_json::Value;
-use umbel_actors::methods::DurableError;
 use umbel_services::{
     CallError, CallOptions, Executed, Method, RequestId, ServiceHandle, ServiceManager,
 };
 
 use crate::description::{describe, parse};
 use crate::output::shown;
-use crate::{BoxFuture, Permit, Tool, ToolError, ToolOutput, ToolResult, ToolSource};
+use crate::{BoxFuture, Permit, Tool, ToolError, ToolOutput, ToolResult, ToolSource, compat};
 
 pub(crate) struct MethodTool<M> {
     services: ServiceManager,
@@ -93,10 +92,7 @@ impl<M: Method> ToolSource for MethodTool<M> {
 fn error<M: Method>(why: CallError, has_waited: bool) -> ToolError {
     let is_away = match &why {
         // The failure of a durable actor's own method is transient too, but that method has run.
-        CallError::Failed(it) => {
-            it.is_transient
-                && !it.message.starts_with(&DurableError::Failed(String::new()).to_string())
-        }
+        CallError::Failed(it) => it.is_transient && !compat::is_failed_turn(it),
         // The calls that have waited return together, so they may exceed a limit that fits otherwise.
         CallError::Rejected { by, .. } => {
             by == "circuit breaker" || (has_waited && (by == "bulkhead" || by == "rate limit"))

@@ -199,15 +199,7 @@ impl Router for Seats {
                 }
                 plain => Order::Decide(id.into(), plain),
             };
-            match self.once(&format!("{kind}/{key}"), &order).await {
-                Err(AgentError::Interrupted(why))
-                    if why.starts_with("unknown variant `Refuse`") =>
-                {
-                    let why = "the agent's node is too old for a reason; refuse without one";
-                    Err(AgentError::Denied(why.into()))
-                }
-                other => other,
-            }
+            self.once(&format!("{kind}/{key}"), &order).await
         })
     }
 

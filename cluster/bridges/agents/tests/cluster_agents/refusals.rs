@@ -1,6 +1,5 @@
-//! Refusals with a reason, also in a cluster with an earlier release.
+//! Refusals with a reason, and kinds that a node lacks.
 
-use serde::Deserialize;
 use serde_json::json;
 use umbel_agents::*;
 use umbel_cluster::MemoryNetwork;
@@ -22,36 +21,6 @@ async fn the_reason_of_a_refusal_reaches_the_model_of_a_delegate() {
     assert_eq!(agents.refuse_because(&id, "eve", &long).await, Err(AgentError::ReasonTooLong));
     agents.refuse_because(&id, "eve", "offer a voucher").await.unwrap();
     has(ada.ask(prompt).await.unwrap().text, "offer a voucher");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_that_knows_no_reasons_takes_a_plain_decision_and_no_reason_is_lost_silently() {
-    /// The decisions that the commit 9655c8e reads.
-    #[derive(Deserialize)]
-    enum Order {
-        Decide(String, Verdict),
-    }
-    let network = MemoryNetwork::new();
-    let (a, b) = (Member::start(&network, "a").await, Member::start(&network, "b").await);
-    let old = a.pose(|_, order| {
-        let result = match serde_json::from_str(&order) {
-            Ok(Order::Decide(id, Verdict::Refuse(by))) if id.ends_with(&by.name) => Ok(()),
-            Ok(_) => Err(AgentError::NoSuchApproval),
-            Err(why) => Err(AgentError::Interrupted(why.to_string())),
-        };
-        Box::pin(std::future::ready(json!(result).to_string()))
-    });
-    let (_old, agents) = (old.await, b.host(b.place.builder(obedient()).agent(desk())).await);
-    // The new node knows none of these approvals.
-    let mut on_old = 0;
-    for id in (0..32).map(|key| format!("desk/{key}/eve")) {
-        if agents.decide(&id, Verdict::Refuse("eve".into())).await.is_ok() {
-            on_old += 1;
-            assert_eq!(agents.refuse_because(&id, "eve", "").await, Ok(()));
-            has(agents.refuse_because(&id, "eve", "no").await.unwrap_err(), "too old for a reason");
-        }
-    }
-    assert!(on_old > 0);
 }
 
 #[tokio::test(start_paused = true)]
