@@ -14,13 +14,14 @@ use umbel_actors::Backoff;
 use umbel_actors::live::Start;
 
 use crate::DurableError::{self, Invalid, Unavailable, Unknown};
+use crate::compat::read_outcome;
 use crate::feeds::Untyped;
 use crate::ids;
 use crate::inbox::Inbox;
 use crate::json;
 use crate::limits;
 use crate::probe::{Safeguard, Step};
-use crate::request::{ACTOR_IS_FULL, Caller, NODE_IS_FULL, Outcome, Request, Scope, margin};
+use crate::request::{Caller, Outcome, Request, Scope, margin};
 use crate::shared::Shared;
 use crate::store::shard_of;
 use crate::trace;
@@ -135,9 +136,7 @@ impl Client {
         let mut left = within;
         loop {
             let mut outcome = self.send(request.clone(), left).await;
-            if let Outcome::Later(why) = &outcome
-                && ![ACTOR_IS_FULL, NODE_IS_FULL].contains(&why.as_str())
-                && began.elapsed() + 2 * margin(within) < within
+            if matches!(outcome, Outcome::Later(_)) && began.elapsed() + 2 * margin(within) < within
             {
                 let left = within.saturating_sub(began.elapsed());
                 if request.is_tell {
@@ -151,7 +150,7 @@ impl Client {
             if tries >= TRIES_BEFORE_JOIN
                 && !is_in_doubt
                 && !request.is_tell
-                && matches!(outcome, Outcome::Later(_))
+                && matches!(outcome, Outcome::Later(_) | Outcome::Full(_))
                 && self.shared.cluster.is_none()
                 && self.inbox.is_unloaded()
             {
@@ -159,7 +158,7 @@ impl Client {
             }
             let (why, repeats) = match outcome {
                 Outcome::Answered(answer) => return Ok(answer),
-                Outcome::Later(why) => (Unavailable(why), true),
+                Outcome::Later(why) | Outcome::Full(why) => (Unavailable(why), true),
                 Outcome::Failed(why) => {
                     let repeats =
                         request.once.is_some() && matches!(why, Unavailable(_) | Unknown(_));
@@ -186,7 +185,7 @@ impl Client {
         if let Some(cluster) = &self.shared.cluster
             && !self.inbox.holds(shard_of(&request.key))
         {
-            return cluster.send(self.kind, request, within).await;
+            return read_outcome(cluster.send(self.kind, request, within).await);
         }
         let (caller, outcome) = oneshot::channel();
         self.inbox.submit(request, within, Caller::Local(caller));

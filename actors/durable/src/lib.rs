@@ -36,6 +36,7 @@ mod actors;
 mod catch_up;
 mod check;
 mod client;
+mod compat;
 mod dead;
 mod durable;
 mod durables;

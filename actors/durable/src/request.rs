@@ -8,14 +8,11 @@ use tokio::sync::oneshot;
 use umbel_actors::Reply;
 
 use crate::DurableError;
+use crate::compat::write_outcome;
 use crate::rows::Which;
 
 pub(crate) const BEHIND_TELLS: &str = "the actor was busy until the deadline, and an ask follows the earlier \
                                        tells of its caller: give it more time, or ask from another task";
-
-/// The reasons of a holder that has no room. They slow its callers down.
-pub(crate) const ACTOR_IS_FULL: &str = "too many requests wait for the actor";
-pub(crate) const NODE_IS_FULL: &str = "too many requests wait on the actor's node";
 
 /// An ask or a tell.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -74,6 +71,8 @@ pub enum Outcome {
     Later(String),
     /// The request has failed.
     Failed(DurableError),
+    /// The holder has no room. The request may be sent again, but a tell must not bypass the holder.
+    Full(String),
 }
 
 impl Request {
@@ -120,7 +119,7 @@ impl Caller {
     pub(crate) fn answer(self, outcome: Outcome) {
         match self {
             Self::Local(sender) => _ = sender.send(outcome),
-            Self::Remote(reply) => reply.send(outcome),
+            Self::Remote(reply) => reply.send(write_outcome(outcome)),
         }
     }
 

@@ -7,8 +7,9 @@ use tokio::time::Instant;
 use super::actor::{Asked, Job};
 use super::shard::MOVING;
 use super::{Engine, Output};
+use crate::compat::{ACTOR_IS_FULL, NODE_IS_FULL};
 use crate::probe::Step;
-use crate::request::{ACTOR_IS_FULL, BEHIND_TELLS, Caller, NODE_IS_FULL, Outcome, Request, Scope};
+use crate::request::{BEHIND_TELLS, Caller, Outcome, Request, Scope};
 use crate::store::{shard_of, shards};
 
 /// Maximum number and length of the requests of one actor, so that a slow actor leaves room for the others.
@@ -26,8 +27,8 @@ impl Engine {
     pub(crate) fn request(&mut self, mut request: Request, until: Instant, caller: Caller) {
         let tenure = self.shards[usize::from(shard_of(&request.key))].tenure;
         request.after = request.after.filter(|id| self.taken.get(&(tenure, *id)).is_none());
-        if let Some(why) = self.refusal(&request) {
-            return self.outputs.push(Output::Answer(caller, Outcome::Later(why.into())));
+        if let Some(refusal) = self.refusal(&request) {
+            return self.outputs.push(Output::Answer(caller, refusal));
         }
         if let Some(scope) = Scope::of(&request.message) {
             self.requests.add(&request.message);
@@ -56,20 +57,20 @@ impl Engine {
         self.advance(&key);
     }
 
-    fn refusal(&self, Request { key, after, message, .. }: &Request) -> Option<&'static str> {
+    fn refusal(&self, Request { key, after, message, .. }: &Request) -> Option<Outcome> {
         let shard = &self.shards[usize::from(shard_of(key))];
         let actor = shard.actors.get(key);
         let load = actor.map(|actor| &actor.requests);
         if !shard.is_open() || shard.held.is_none() && Scope::of(message).is_some() {
-            Some(MOVING)
+            Some(Outcome::Later(MOVING.into()))
         } else if load
             .is_some_and(|it| it.count >= ACTOR_REQUESTS_MAX || it.bytes >= ACTOR_BYTES_MAX)
         {
-            Some(ACTOR_IS_FULL)
+            Some(Outcome::Full(ACTOR_IS_FULL.into()))
         } else if after.is_some() && actor.is_some_and(|it| it.deferred.len() >= DEFERRED_MAX) {
-            Some(BEHIND_TELLS)
+            Some(Outcome::Later(BEHIND_TELLS.into()))
         } else {
-            self.requests.is_full().then_some(NODE_IS_FULL)
+            self.requests.is_full().then(|| Outcome::Full(NODE_IS_FULL.into()))
         }
     }
 
