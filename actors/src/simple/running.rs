@@ -215,7 +215,7 @@ async fn after_failure<A: Actor>(
     let why = lifecycle.failure().unwrap_or_default();
     let hook = Guarded::new(guard, async { within_limit(pin!(actor.failed(&why, context))).await });
     if let Err(Abnormal::Failed(why)) = hook.await {
-        report_second_failure(guard.hooks.slot.head(), why);
+        report_second_failure(&guard.hooks, why);
     }
 }
 
@@ -235,10 +235,11 @@ fn report_cancelled(head: &SlotHead) {
 }
 
 #[cold]
-fn report_second_failure(head: &SlotHead, why: ActorProcessingErr) {
-    let actor = head.label();
-    let text = chain(&*why);
-    if text != LEASE_LOST {
+fn report_second_failure(hooks: &HookContext, why: ActorProcessingErr) {
+    // Without a lease, the hook does not run.
+    if !hooks.is_fenced() {
+        let actor = hooks.slot.head().label();
+        let text = chain(&*why);
         tracing::warn!(target: "umbel", %actor, why = %text, "the hook `failed` has failed, too");
     }
     contained::discard(why);
