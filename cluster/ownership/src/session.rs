@@ -29,7 +29,13 @@ const RAISES_MAX: u32 = 24;
 /// Number of successive confirmations that give no time, after which a node lets others take its actors over.
 const LATE_MAX: u32 = 4;
 
-const ENDED: &str = "the cluster has ended its session";
+/// The reason why a session ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    ByCluster,
+    /// The node gives the session up for this reason, and so has to close it.
+    GivenUp(&'static str),
+}
 
 /// Opens a session, and another one whenever it has ended, until the node leaves.
 pub(crate) async fn run(shared: &Arc<Shared>, inbox: u64) {
@@ -59,12 +65,12 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: NodeId) {
             Changed::AnyRow
         });
     });
-    let why = tokio::select! {
+    let end = tokio::select! {
         biased;
-        why = renew(shared, session) => why,
-        () = follow_incarnations(shared, session, node) => "it is a new incarnation, and the table has format 1",
-        () = serve(shared, session) => ENDED,
-        () = renewals::run(shared) => ENDED,
+        end = renew(shared, session) => end,
+        () = follow_incarnations(shared, session, node) => End::GivenUp("it is a new incarnation, and the table has format 1"),
+        () = serve(shared, session) => End::ByCluster,
+        () = renewals::run(shared) => End::ByCluster,
     };
     let leases = {
         let state = shared.state.lock();
@@ -72,11 +78,15 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: NodeId) {
     };
     drop(kill);
     if !shared.links.own().is_leaving {
+        let why = match end {
+            End::ByCluster => "the cluster has ended its session",
+            End::GivenUp(why) => why,
+        };
         let (node, outage) = (shared.node.id(), shared.outage().map(tracing::field::display));
         tracing::warn!(target: "umbel", %node, why, outage, "this node has lost its lease for good: it kills its owned actors");
         shared.node.simulation().inspect(|machine| machine.lease_lost());
     }
-    if let Some(leases) = leases.filter(|_| why != ENDED)
+    if let Some(leases) = leases.filter(|_| end != End::ByCluster)
         && timeout(DROP_WITHIN, join_all(leases.iter().map(|it| it.unused()))).await.is_ok()
     {
         // A refusal means that the session has expired meanwhile.
@@ -109,7 +119,7 @@ async fn serve(shared: &Shared, session: SessionId) {
 }
 
 /// Renews the lease, freezes the node at a lapse, and thaws it. Returns the reason why the session must end.
-async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
+async fn renew(shared: &Arc<Shared>, session: SessionId) -> End {
     let origin = Instant::now();
     let mut tenure = Tenure::new(origin.elapsed(), shared.lease).freeze_max(shared.freeze_max);
     let mut leaders = shared.links.leader.subscribe();
@@ -121,7 +131,7 @@ async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
     loop {
         let (now, end) = (origin.elapsed(), tenure.acts_until());
         if tenure.has_lapsed(now) {
-            return "it has had no lease for `freeze_max`";
+            return End::GivenUp("it has had no lease for `freeze_max`");
         }
         if running.take_if(|end| now >= *end).is_some() {
             freeze(shared);
@@ -129,15 +139,15 @@ async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
         if now < end {
             late = 0;
             match running.replace(end) {
-                None if shared.state.lock().has_ended(session) => return ENDED,
+                None if shared.state.lock().has_ended(session) => return End::ByCluster,
                 None => thaw(shared, session, origin + end),
                 Some(before) if before == end => {}
                 Some(_) => extend(shared, origin + end),
             }
         } else if late >= LATE_MAX {
-            return "its confirmations come too late";
+            return End::GivenUp("its confirmations come too late");
         } else if shared.node.system().is_stopping() && shared.state.lock().session().is_some() {
-            return "it shuts down";
+            return End::GivenUp("it shuts down");
         }
         if let Some(renewal) = tenure.renew(now)
             && (!shared.node.is_hung() || keeps_session(shared, session))
@@ -153,7 +163,7 @@ async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
                         (late, answered_at) = (late + 1, origin.elapsed());
                     }
                 }
-                Answer::Refused(_) => return ENDED,
+                Answer::Refused(_) => return End::ByCluster,
                 _ if running.is_none() && !end.is_zero() && shared.omits(Safeguard::ConfirmedThaw) => {
                     tenure.confirmed(origin.elapsed(), renewal);
                 }
