@@ -10,11 +10,9 @@ use std::process::Command;
 
 use rustix::mount::MountFlags;
 
-use crate::error::At;
+use crate::error::{At, Lack};
 use crate::sys;
 
-/// The part of an error that shows that the host could not provide a disk.
-pub(crate) const NO_DISK: &str = "no disk with a limit of bandwidth";
 /// The link to the device, in the process's directory.
 const LINK: &str = "disk";
 const CONTROL: &str = "/dev/loop-control";
@@ -73,7 +71,7 @@ pub(crate) fn mount(directory: &Path, at: &Path) -> io::Result<()> {
     let options = c"nobarrier,noinit_itable,max_batch_time=0,errors=remount-ro";
     rustix::mount::mount(fs::read_link(directory.join(LINK))?, at, "ext4", flags, options)
         .at("mounting ext4")
-        .at(NO_DISK)?;
+        .lacking(Lack::Disk)?;
     fs::remove_dir(at.join("lost+found"))?;
     fs::set_permissions(at, Permissions::from_mode(0o1777))
 }

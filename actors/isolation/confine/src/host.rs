@@ -9,6 +9,7 @@ use std::{env, io, thread};
 use tokio::sync::watch;
 
 use crate::cgroup::Cgroup;
+use crate::error::{Fault, Lack, Unstarted};
 use crate::keeper::{self, Order, Task};
 use crate::leftovers::{self, Record};
 use crate::{
@@ -150,19 +151,19 @@ impl Host {
             let spec = Spec::new(Role::Program);
             let order = Order { is_probe: true, ..self.order(spec) };
             match Process::start(self.clone(), order).await {
-                Err(StartError::Failed(why))
-                    if why.starts_with(keeper::NO_CGROUP) && self.cgroup.is_some() =>
+                Err(Unstarted::Reported(Fault { text, lack: Some(Lack::Cgroup) }))
+                    if self.cgroup.is_some() =>
                 {
                     self.cgroup = None;
-                    self.layers.missing.push(why);
+                    self.layers.missing.push(text);
                 }
-                Err(StartError::Failed(why))
-                    if why.starts_with(keeper::NO_NAMESPACES) && self.layers.namespaces =>
+                Err(Unstarted::Reported(Fault { text, lack: Some(Lack::Namespaces) }))
+                    if self.layers.namespaces =>
                 {
                     self.layers.namespaces = false;
-                    self.layers.missing.push(why);
+                    self.layers.missing.push(text);
                 }
-                started => return started.map(drop),
+                started => return started.map(drop).map_err(Unstarted::into_error),
             }
         }
     }
@@ -192,10 +193,7 @@ impl Host {
         if spec.medium != Medium::Memory {
             self.check_disks()?;
         }
-        Process::start(self.clone(), self.order(spec)).await.map_err(|why| match why {
-            StartError::Failed(why) if why.contains(disk::NO_DISK) => StartError::Invalid(why),
-            why => why,
-        })
+        Process::start(self.clone(), self.order(spec)).await.map_err(Unstarted::into_error)
     }
 
     /// Checks that a process can get [a disk of its own](Medium::Disk), with a limit of bandwidth.

@@ -11,8 +11,8 @@ use std::process::Command;
 
 use rustix::process::{self, Pid, Resource, Rlimit, Signal};
 
-use crate::error::At;
-use crate::keeper::{NO_CGROUP, NO_NAMESPACES, Order};
+use crate::error::{At, Lack};
+use crate::keeper::Order;
 use crate::user::User;
 use crate::{Role, access, root, seccomp, sys};
 
@@ -41,17 +41,17 @@ impl Inside {
         process::setsid()?;
         sys::reset_signals().at("signals")?;
         if let Some(cgroup) = &order.cgroup {
-            cgroup.join().at(NO_CGROUP)?;
+            cgroup.join().lacking(Lack::Cgroup)?;
         }
         if order.namespaces && !user.was_root {
-            user.map().at("user ids").at(NO_NAMESPACES)?;
+            user.map().at("user ids").lacking(Lack::Namespaces)?;
         }
         if order.namespaces && role != Role::Engine {
-            root::enter(order, user).at(if order.is_probe {
-                NO_NAMESPACES
-            } else {
-                "root directory"
-            })?;
+            let entered = root::enter(order, user);
+            match order.is_probe {
+                true => entered.lacking(Lack::Namespaces)?,
+                false => entered.at("root directory")?,
+            }
         }
         lower(Resource::Core, 0)?;
         let inside = Self {

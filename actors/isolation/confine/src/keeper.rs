@@ -15,16 +15,12 @@ use rustix::stdio;
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Cgroup;
-use crate::error::At;
+use crate::error::{At, Fault, Lack};
 use crate::user::User;
 use crate::{Inside, Medium, Role, Spec, Status, disk, frame, leftovers, sys};
 
 /// The environment variable that makes the application's binary a keeper. It names the task.
 pub(crate) const VARIABLE: &str = "UMBEL_WORKER";
-
-/// The beginnings of the errors after which the probe tries fewer layers.
-pub(crate) const NO_CGROUP: &str = "no cgroup";
-pub(crate) const NO_NAMESPACES: &str = "no namespaces";
 
 /// The time between two measurements of a worker's files, if no file system limits them.
 const MEASURE_EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 250_000_000 };
@@ -85,7 +81,7 @@ impl Order {
 pub(crate) enum Report {
     /// Sent by the keeper when it runs, and then by the worker when it is isolated.
     Alive,
-    Failed(String),
+    Failed(Fault),
     Ended(Status),
 }
 
@@ -112,7 +108,7 @@ fn keep(task: Task) -> io::Result<()> {
             let inside = Inside::isolate(&order, user, channel.into());
             let report = inside
                 .as_ref()
-                .map_or_else(|why| Report::Failed(why.to_string()), |_| Report::Alive);
+                .map_or_else(|why| Report::Failed(Fault::of(why)), |_| Report::Alive);
             frame::write(control, &report)?;
             return if order.is_probe { Ok(()) } else { inside.and_then(task.run) };
         }
@@ -125,7 +121,7 @@ fn keep(task: Task) -> io::Result<()> {
     // The application may be dead.
     let _ = frame::write(
         &control,
-        &ended.map_or_else(|why| Report::Failed(why.to_string()), Report::Ended),
+        &ended.map_or_else(|why| Report::Failed(Fault::of(&why)), Report::Ended),
     );
     order.remove_resources();
     Ok(())
@@ -154,12 +150,12 @@ fn prepare(order: &Order, user: User) -> io::Result<Option<File>> {
         DirBuilder::new().mode(0o700).create(&order.directory).at(order.directory.display())?;
     }
     if let Some(cgroup) = &order.cgroup {
-        cgroup.create(&order.spec.quota).at(NO_CGROUP)?;
+        cgroup.create(&order.spec.quota).lacking(Lack::Cgroup)?;
     }
     if order.spec.medium == Medium::Memory {
         return Ok(None);
     }
-    disk::create(&order.directory, order.spec.quota.disk_bytes).at(disk::NO_DISK).map(Some)
+    disk::create(&order.directory, order.spec.quota.disk_bytes).lacking(Lack::Disk).map(Some)
 }
 
 fn fork(order: &Order, user: User) -> io::Result<Option<Pid>> {
@@ -179,7 +175,7 @@ fn fork(order: &Order, user: User) -> io::Result<Option<Pid>> {
         Err(why) if matches!(why.raw_os_error(), None | Some(libc::EAGAIN | libc::ENOMEM)) => {
             Err(why)
         }
-        forked => forked.at(NO_NAMESPACES),
+        forked => forked.lacking(Lack::Namespaces),
     }
 }
 

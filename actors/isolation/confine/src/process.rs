@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::cgroup::{self, Cgroup};
+use crate::error::Unstarted;
 use crate::keeper::{self, Order, Report};
 use crate::{Host, StartError, Usage, disk, frame};
 
@@ -95,7 +96,7 @@ impl Drop for Keeper {
 }
 
 impl Process {
-    pub(crate) async fn start(host: Host, order: Order) -> Result<Started, StartError> {
+    pub(crate) async fn start(host: Host, order: Order) -> Result<Started, Unstarted> {
         let task = host.task.name;
         let (control, their_control) = net::UnixStream::pair()?;
         let (channel, their_channel) = net::UnixStream::pair()?;
@@ -123,18 +124,18 @@ impl Process {
         let first = timeout(START_WITHIN, frame::receive(&mut reports, REPORT_BYTES_MAX)).await;
         keeper.has_answered = matches!(first, Ok(Ok(Report::Alive)));
         if !keeper.has_answered {
-            return Err(match keeper.order.is_probe {
+            return Err(Unstarted::Other(match keeper.order.is_probe {
                 true => StartError::WorkerMissing(task),
                 false => StartError::Failed("the worker did not answer".into()),
-            });
+            }));
         }
         frame::send(&mut control, &keeper.order).await?;
         let second = timeout(START_WITHIN, frame::receive(&mut reports, REPORT_BYTES_MAX)).await;
         match second.map_err(io::Error::from)?? {
             Report::Alive => {}
-            Report::Failed(why) => return Err(StartError::Failed(why)),
+            Report::Failed(why) => return Err(Unstarted::Reported(why)),
             Report::Ended(status) => {
-                return Err(StartError::Failed(format!("the worker {status}")));
+                return Err(Unstarted::Other(StartError::Failed(format!("the worker {status}"))));
             }
         }
         let (ended, status) = watch::channel(None);
