@@ -77,6 +77,8 @@ pub struct Trouble {
     pub consequence: &'static str,
     /// The operator's next step.
     pub next: &'static str,
+    /// True if an operator who asks about the database should find this condition.
+    pub blames_database: bool,
 }
 
 /// The counters of a topic.

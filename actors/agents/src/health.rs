@@ -182,6 +182,7 @@ impl View for Runtime {
         let (parts, facts): (Vec<_>, Vec<_>) = problems.into_iter().unzip();
         vec![Trouble {
             rule: "agents",
+            blames_database: false,
             title: format!("Agents have a problem with their {}.", parts.join(" and ")),
             cause,
             evidence: format!(

@@ -80,6 +80,7 @@ impl View for Owned {
         if self.has_storage && links.own().disk.is_none() {
             troubles.push(Trouble {
                 rule: "voter_disk",
+                blames_database: false,
                 title: format!("{me} cannot vote: its disk does not work."),
                 cause: "A write to its ownership journal failed.",
                 evidence: format!("{me} tries to open the journal each second, without success."),
@@ -96,6 +97,7 @@ impl View for Owned {
         for (name, database) in &self.shared.state.lock().runners.databases {
             troubles.extend(database.refusal.lock().clone().map(|(_, evidence)| Trouble {
                 rule: "other_database",
+                blames_database: false,
                 title: format!("{me} takes no shards of {name}."),
                 cause: "This node has another database than the rest of the cluster.",
                 evidence,
@@ -110,6 +112,7 @@ impl View for Owned {
         if went_back.is_some_and(|at| at.elapsed() < SETBACK_SHOWN) {
             troubles.push(Trouble {
                 rule: "log_went_back",
+                blames_database: false,
                 title: "The shared log has gone back.".to_owned(),
                 cause: "Its database was restored, or has failed over to an asynchronous standby.",
                 evidence: format!("{me} knows of a later table than the one in the log."),
@@ -126,6 +129,7 @@ fn old_format(nodes: &[NodeName], format: u8) -> Option<Trouble> {
     let names = list(&nodes.iter().map(NodeName::as_str).collect::<Vec<_>>());
     (!nodes.is_empty()).then(|| Trouble {
         rule: "old_format",
+        blames_database: false,
         title: format!("The ownership refuses {names}."),
         cause: "A node of an earlier release has started after the format of the table was raised.",
         evidence: format!("The table has format {format}, which is missing on {names}."),
@@ -166,10 +170,11 @@ fn no_quorum(me: &NodeName, outage: &Outage) -> Trouble {
             "Check the links of this node: `umbel links`. After a restore, wait for one lease.",
         ),
     };
-    let of =
-        if let Outage::SharedLog(_) | Outage::OtherLog(_) = outage { "" } else { " of the voters" };
+    let is_of_database = matches!(outage, Outage::SharedLog(_) | Outage::OtherLog(_));
+    let of = if is_of_database { "" } else { " of the voters" };
     Trouble {
         rule: "no_quorum",
+        blames_database: is_of_database,
         title: format!("{me} reaches no leader{of}."),
         cause,
         evidence: format!("{me} has no lease, and {outage}."),

@@ -202,7 +202,11 @@ impl Observer {
         sort(&mut parts, |(node, _)| ([0; 3], node));
         for (node, part) in parts {
             match part.refused {
-                Some(why) => missing.push(Missing { node: node.to_owned(), why: clean(&why) }),
+                Some(why) => missing.push(Missing {
+                    node: node.to_owned(),
+                    why: clean(&why),
+                    has_timed_out: part.has_timed_out,
+                }),
                 None => data.merge(part),
             }
         }
@@ -214,6 +218,7 @@ impl Observer {
                 missing.push(Missing {
                     node: name.to_string(),
                     why: format!("not linked with {}", self.me),
+                    has_timed_out: false,
                 });
             }
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use umbel_protocol::{Incarnation, Lane, LinkEnd};
 
+use crate::compat;
 use crate::observed::LinkReading;
 use crate::path::TcpReading;
 use crate::text::clean;
@@ -89,13 +90,6 @@ pub(crate) struct Symptoms {
     pub(crate) expired: Option<u64>,
 }
 
-/// Returns the words by which the reason for the end of a link names a stalled lane. Peers of other
-/// releases send and recognise them, so they never change.
-#[must_use]
-pub fn stall_of(lane: Lane) -> String {
-    format!("the {lane} lane stalled")
-}
-
 fn keep<T>(queue: &mut VecDeque<T>, max: usize, value: T) {
     if queue.len() == max {
         queue.pop_front();
@@ -106,10 +100,7 @@ fn keep<T>(queue: &mut VecDeque<T>, max: usize, value: T) {
 impl Conduct {
     /// Records the end of the link with an incarnation of the peer.
     pub(crate) fn ended(&mut self, now: Instant, incarnation: Incarnation, why: &LinkEnd) {
-        // The reason is text, because it can come from the peer.
-        let text = why.to_string();
-        let has_stalled = |lane: &Lane| text.contains(&stall_of(*lane));
-        if let Some(lane) = [Lane::Data, Lane::Bulk, Lane::Rider].into_iter().find(has_stalled) {
+        if let Some(lane) = compat::stalled_lane(why) {
             keep(&mut self.stalls, KEPT_MAX, (now, lane));
         }
         let is_planned =

@@ -128,10 +128,10 @@ impl Observer {
         match tokio::time::timeout(within, answer).await {
             Ok(Ok(text)) => Data::unpack(peer.name.as_str(), &text),
             Ok(Err(_)) => Data::refusal(in_doubt(&request, "its link ended before it answered")),
-            Err(_) => Data::refusal(in_doubt(
-                &request,
-                &format!("no answer within {} s", within.as_secs()),
-            )),
+            Err(_) => {
+                let why = format!("no answer within {} s", within.as_secs());
+                Data { has_timed_out: true, ..Data::refusal(in_doubt(&request, &why)) }
+            }
         }
     }
 

@@ -13,6 +13,7 @@ mod actors;
 mod approvals;
 mod change;
 mod collect;
+mod compat;
 mod conduct;
 mod durable;
 mod events;
@@ -45,7 +46,7 @@ pub use options::{Observe, Permission};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::change::Director;
-    pub use crate::conduct::stall_of;
+    pub use crate::compat::stall_of;
     pub use crate::observed::{Lateness, LinkReading, NodeFacts, ObservedNode, Peering};
     pub use crate::options::run_directories;
     pub use crate::ownership::{

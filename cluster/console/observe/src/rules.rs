@@ -16,6 +16,7 @@ pub(crate) use self::node::{
     paused, refused, restarts, same_failure, topic_loses, trouble, unhealthy,
 };
 use crate::collect::sort;
+use crate::compat;
 use crate::schema::{Data, Finding, Severity};
 use crate::sorted::SortedMap;
 
@@ -24,9 +25,6 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 
 /// Number of findings of one rule that are made in a sample, in order to count them.
 pub(crate) const COUNTED_MAX: usize = 100;
-
-/// The beginning of the note on the findings that a node leaves out.
-const UNLISTED: &str = " This node has at least";
 
 /// The names of all rules.
 pub(crate) const NAMES: [&str; 48] = [
@@ -90,11 +88,8 @@ pub(crate) fn limit(findings: &mut Vec<Finding>) {
         *count <= PER_RULE_MAX as u64
     });
     for it in findings {
-        if let Some(more @ 1..) =
-            counts.get(&it.rule).map(|all| all.saturating_sub(PER_RULE_MAX as u64))
-        {
-            it.cause += &format!("{UNLISTED} {more} more such cases, not listed.");
-        }
+        let all = counts.get(&it.rule).copied().unwrap_or(0);
+        it.note_unlisted(all.saturating_sub(PER_RULE_MAX as u64));
     }
 }
 
@@ -139,6 +134,14 @@ impl Finding {
         self
     }
 
+    /// Notes the number of further findings of this rule that the node leaves out.
+    fn note_unlisted(&mut self, more: u64) {
+        if more > 0 {
+            self.unlisted = Some(more);
+            self.cause += &format!(" This node has at least {more} more such cases, not listed.");
+        }
+    }
+
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.rule == other.rule && self.subject == other.subject
     }
@@ -161,8 +164,8 @@ impl Data {
             let has_name =
                 it.subject.starts_with(name) || it.subject.ends_with(&format!("/{name}"));
             // Nodes whose shared log is in a failed database hold no shards, so only their lease names it.
-            let blames_database =
-                name == "database" && it.rule == "no_quorum" && it.cause.contains("database");
+            let blames_database = name == "database"
+                && it.blames_database.unwrap_or_else(|| compat::blames_database(it));
             let names_projection = it.rule == "projection_stalled"
                 && self.durable.iter().any(|kind| {
                     kind.name == it.subject && kind.stalled().any(|it| it.name == name)

@@ -164,8 +164,7 @@ pub(crate) fn cluster(
         broken.retain(|link| {
             explained.get(&*link.from).is_none_or(|deaf| !deaf.contains(&seen.node))
         });
-        let absence =
-            missing.iter().find(|it| it.node == seen.node && it.why.starts_with("no answer"));
+        let absence = missing.iter().find(|it| it.node == seen.node && it.has_timed_out);
         // When a node stops, its links fall quiet within a second of each other.
         let longest =
             broken.iter().map(|link| link.heard_ms.unwrap_or(link.for_ms)).max().unwrap_or(0);

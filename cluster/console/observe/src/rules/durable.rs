@@ -1,5 +1,6 @@
 //! The rules on durable actors. All nodes see the same database, so their findings are merged.
 
+use crate::compat;
 use crate::schema::{Data, DurableKind, DurableNode, Finding, Projection};
 use crate::text::{count, quoted, some, span};
 
@@ -47,16 +48,15 @@ pub(crate) fn merge(data: &mut Data) {
     }
     data.attention.extend(merged.into_iter().filter_map(|finding| {
         let kind = data.durable.iter().find(|it| it.name == finding.subject);
-        let current = match (finding.rule.as_str(), kind) {
+        let mut current = match (finding.rule.as_str(), kind) {
             ("stored_dead_letters", Some(kind)) => dead_letters(kind)?,
             ("late_mail", Some(kind)) if kind.runners().is_empty() => not_run(kind)?,
             ("late_mail", Some(kind)) => late_mail(kind)?,
             ("projection_stalled", Some(kind)) => projection_stalled(kind)?,
             _ => return Some(finding),
         };
-        let note = finding.cause.find(super::UNLISTED).map_or("", |at| &finding.cause[at..]);
-        let cause = format!("{}{note}", current.cause);
-        Some(Finding { since: finding.since, nodes: finding.nodes, cause, ..current })
+        current.note_unlisted(finding.unlisted.unwrap_or(0));
+        Some(Finding { since: finding.since, nodes: finding.nodes, ..current })
     }));
 }
 
@@ -162,7 +162,7 @@ fn paused_mail(kind: &DurableKind) -> Option<Finding> {
 
 /// Only the rows of all nodes show that none runs a kind.
 fn not_run(kind: &DurableKind) -> Option<Finding> {
-    if let Some(name) = kind.name.strip_suffix(" (other database)") {
+    if let Some(name) = compat::misplaced_kind(&kind.name) {
         let title =
             format!("The durable actors {name} have mail in a database that they do not use.");
         let finding = waiting(kind, title)?

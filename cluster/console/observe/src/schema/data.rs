@@ -91,6 +91,9 @@ pub struct Data {
     pub(crate) left_out: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) refused: Option<String>,
+    /// True if the refusal stands for a peer that has not answered in time.
+    #[serde(skip)]
+    pub(crate) has_timed_out: bool,
     /// The healthy links of a large cluster, between observers: peer, silence in ms, bytes a second.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) plain_links: Vec<(String, u64, u64)>,

@@ -43,6 +43,12 @@ pub struct Finding {
     pub consequence: String,
     /// The next steps. Commands are in backticks.
     pub next: Vec<String>,
+    /// The number of further findings of this rule that the node leaves out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unlisted: Option<u64>,
+    /// Whether the database is a likely cause, although it is not the subject.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) blames_database: Option<bool>,
 }
 
 /// A node.
@@ -389,4 +395,7 @@ pub struct Missing {
     pub node: String,
     /// The reason.
     pub why: String,
+    /// True if the member was asked, and has not answered in time.
+    #[serde(skip)]
+    pub(crate) has_timed_out: bool,
 }
