@@ -160,6 +160,9 @@ pub mod __private {
         pub use crate::live::error::stopped;
         pub use crate::live::position::{format_position, parse_position};
     }
+    pub mod guess {
+        pub use crate::methods::guess::{class_of, is, is_unanswered};
+    }
     pub mod inspect {
         pub use crate::inspect::*;
     }

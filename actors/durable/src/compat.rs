@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use umbel_actors::{TRACE_STATE_BYTES_MAX, TraceContext};
 
 use crate::limits::VALUE_BYTES_MAX;
-use crate::request::{Request, Scope};
+use crate::request::{Outcome, Request, Scope};
 use crate::rows::{Mail, Meta, Which};
 
 /// The start of the error of postponed mail.
@@ -24,6 +24,10 @@ pub const AFTER_REFUSAL: &str = "the previous tick was refused: ";
 
 /// The text before the number of crashes, with which an error can end.
 pub const MARK: &str = "\nturns that have begun and not ended: ";
+
+/// The reasons of a holder that has no room. Between nodes, they mark an [`Outcome::Later`] as `Full`.
+pub(crate) const ACTOR_IS_FULL: &str = "too many requests wait for the actor";
+pub(crate) const NODE_IS_FULL: &str = "too many requests wait on the actor's node";
 
 /// The end of a value of which serde buffers a part. Every reader of JSON skips it.
 const BUFFERED: char = ' ';
@@ -82,6 +86,24 @@ impl Meta {
             is_buffered: is_marked(untraced(message)),
             is_postponed: is_postponed(error),
             crashes: split_crashes(error).1,
+        }
+    }
+}
+
+impl Outcome {
+    /// Returns the form that all nodes can decode.
+    pub(crate) fn marked(self) -> Self {
+        match self {
+            Self::Full(why) => Self::Later(why),
+            other => other,
+        }
+    }
+
+    /// Returns the outcome that another node has meant.
+    pub(crate) fn unmarked(self) -> Self {
+        match self {
+            Self::Later(why) if why == ACTOR_IS_FULL || why == NODE_IS_FULL => Self::Full(why),
+            other => other,
         }
     }
 }
