@@ -12,6 +12,11 @@ const UNEXPECTED: &str = "unexpected error: ";
 const UNKNOWN: [&str; 3] =
     [" was executed is unknown", " was handled is unknown", " has taken effect is unknown"];
 
+/// The end of the message of an error that states an unknown outcome. It ends with one of [`UNKNOWN`], so that
+/// the class stays when another service passes the text on.
+const STATED_UNKNOWN: &str =
+    "; according to the method, whether the request was executed is unknown";
+
 /// The beginning of a code that holds the details of a failure, as JSON.
 const DETAILS: &str = "details:";
 
@@ -29,10 +34,13 @@ pub(crate) fn text(message: &str) -> &str {
 }
 
 pub(crate) fn unknown(text: impl Display) -> String {
-    format!("{text}; whether the request{}", UNKNOWN[0])
+    format!("{text}{STATED_UNKNOWN}")
 }
 
 pub(crate) fn is_unknown(message: &str) -> bool {
+    if is_unexpected(message) {
+        return message.ends_with(STATED_UNKNOWN);
+    }
     UNKNOWN.iter().any(|end| message.ends_with(end))
 }
 

@@ -143,12 +143,12 @@ async fn an_error_whose_type_states_no_class_stays_a_refusal_that_hides_its_caus
 }
 
 #[tokio::test]
-async fn an_error_that_is_passed_on_is_internal_unless_its_outcome_is_unknown() {
+async fn an_error_that_is_passed_on_is_internal_unless_it_states_an_unknown_outcome() {
     for (why, status) in [
         (Error::Classified("secret", ErrorClass::Unknown), 504),
         (Error::Classified("secret", ErrorClass::NotExecuted), 500),
         (Error::Classified("secret", ErrorClass::Internal), 500),
-        (Error::Ask(AskError::LinkLost("secret".into())), 504),
+        (Error::Ask(AskError::LinkLost("secret".into())), 500),
     ] {
         assert!(Failure::from(why.clone()).is_unexpected());
         assert_response(Failure::from(why.clone()), status).await;
@@ -157,11 +157,11 @@ async fn an_error_that_is_passed_on_is_internal_unless_its_outcome_is_unknown() 
 }
 
 #[tokio::test]
-async fn a_boxed_error_keeps_its_class() {
+async fn a_box_keeps_the_answer_of_a_service_and_shows_no_internal_text() {
     let refusal = || CallError::Failed(Failure::new("expired").code("card"));
     assert_eq!(Failure::from(Box::new(refusal())), Failure::from(refusal()));
     assert_eq!(Failure::from(Box::new(Error::Failed("expired"))), Failure::new("expired"));
-    assert_response(Box::<dyn StdError>::from(Box::new(refusal())), 409).await;
+    assert_response(Box::<dyn StdError>::from(Box::new(refusal())), 500).await;
     assert_response(Error::Failed(Box::new(io())), 500).await;
     assert_response(Error::Failed(Box::<str>::from("expired")), 409).await;
 }

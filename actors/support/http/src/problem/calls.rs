@@ -194,8 +194,7 @@ fn of_any(why: &(dyn StdError + 'static)) -> Problem {
     where
         E: StdError + Clone + Into<Problem> + 'static,
     {
-        let boxed = || why.downcast_ref::<Box<E>>().map(Box::as_ref);
-        why.downcast_ref::<E>().or_else(boxed).cloned().map(Into::into)
+        why.downcast_ref::<E>().cloned().map(Into::into)
     }
     #[cfg(feature = "database")]
     if let Some(why) = why.downcast_ref::<OperationError>() {
@@ -214,23 +213,12 @@ fn of_any(why: &(dyn StdError + 'static)) -> Problem {
     known.iter().find_map(|of| of(why)).unwrap_or_else(|| of_causes(why))
 }
 
-/// Keeps the unknown outcome of an inner call. Its other classes need not hold for the code that has made it.
+/// Keeps the unknown outcome that a method has stated. The other classes need not hold for its caller.
 fn of_causes(why: &(dyn StdError + 'static)) -> Problem {
-    match causes(Some(why)).find_map(class_of) {
+    match causes(Some(why)).find_map(|it| it.downcast_ref::<ErrorClass>()) {
         Some(ErrorClass::Unknown) => unknown(full_text(why)),
         _ => Problem::internal(full_text(why)),
     }
-}
-
-fn class_of(why: &(dyn StdError + 'static)) -> Option<ErrorClass> {
-    #[cfg(feature = "services")]
-    if let Some(why) = why.downcast_ref::<CallError>() {
-        return Some(why.class());
-    }
-    why.downcast_ref()
-        .copied()
-        .or_else(|| why.downcast_ref().map(AskError::class))
-        .or_else(|| why.downcast_ref().map(DurableError::class))
 }
 
 impl From<Box<dyn StdError + Send + Sync>> for Problem {
