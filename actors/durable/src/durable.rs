@@ -18,6 +18,7 @@ use umbel_actors::methods::{DurableError, ErrorClass};
 use umbel_actors::supervision::__private::with_causes;
 
 use self::turn::Turn;
+use crate::limits::reason;
 
 /// An actor with a key, whose state is in a database. It begins as its `Default`.
 ///
@@ -138,8 +139,8 @@ impl Failure {
     /// Returns the error for a caller that waits, unless the failure is internal.
     pub(crate) fn for_caller(&self) -> Option<DurableError> {
         match self.class? {
-            ErrorClass::NotExecuted => Some(DurableError::Unavailable(self.why.clone())),
-            ErrorClass::Unknown => Some(DurableError::Unknown(self.why.clone())),
+            ErrorClass::NotExecuted => Some(DurableError::Unavailable(reason(&self.why))),
+            ErrorClass::Unknown => Some(DurableError::Unknown(reason(&self.why))),
             _ => None,
         }
     }
@@ -178,5 +179,19 @@ impl fmt::Display for Failure {
 impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.why)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_reason_is_shortened_for_the_caller() {
+        let long = "x".repeat(1 << 20);
+        for class in [ErrorClass::NotExecuted, ErrorClass::Unknown] {
+            let failure = Failure { class: Some(class), ..Failure::new(&long) };
+            assert!(failure.for_caller().unwrap().to_string().len() < long.len());
+        }
     }
 }
