@@ -26,6 +26,9 @@ pub enum ErrorClass {
 /// [`Classified`](super::Error::Classified). For a durable actor, any other class fails the turn, and the
 /// caller gets the [`DurableError`](super::DurableError) of that class.
 ///
+/// A class can make the method run again. A service repeats it after `NotExecuted`, and a durable call with
+/// an id also after `Unknown`.
+///
 /// ```
 /// use umbel::methods::{Classify, ErrorClass};
 ///
