@@ -9,7 +9,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use umbel_actors::{TRACE_STATE_BYTES_MAX, TraceContext};
 
 use crate::limits::VALUE_BYTES_MAX;
@@ -90,15 +90,22 @@ impl Meta {
     }
 }
 
-impl Outcome {
-    /// Returns the form that all nodes can decode.
-    pub(crate) fn marked(self) -> Self {
+/// Writes `Full` as `Later`, which all nodes can decode.
+impl Serialize for Outcome {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Full(why) => Self::Later(why),
-            other => other,
+            Self::Answered(answer) => {
+                serializer.serialize_newtype_variant("Outcome", 0, "Answered", answer)
+            }
+            Self::Later(why) | Self::Full(why) => {
+                serializer.serialize_newtype_variant("Outcome", 1, "Later", why)
+            }
+            Self::Failed(why) => serializer.serialize_newtype_variant("Outcome", 2, "Failed", why),
         }
     }
+}
 
+impl Outcome {
     /// Returns the outcome that another node has meant.
     pub(crate) fn unmarked(self) -> Self {
         match self {

@@ -85,7 +85,7 @@ pub enum Caller {
 }
 
 /// The holder's reply. Variants are only ever appended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub enum Outcome {
     /// The request is committed, and this is its answer as JSON.
@@ -151,7 +151,7 @@ impl Caller {
     pub(crate) fn answer(self, outcome: Outcome) {
         match self {
             Self::Local(sender) => _ = sender.send(outcome),
-            Self::Remote(reply) => reply.send(outcome.marked()),
+            Self::Remote(reply) => reply.send(outcome),
         }
     }
 

@@ -1,6 +1,9 @@
 //! Tests of the marks, against the texts that release 0.1.1 writes.
 
+use umbel_actors::codec::{self, Limits};
+
 use super::*;
+use crate::DurableError;
 
 const FORMAT_1: &str = include_str!("../../tests/durable/traced-1.json");
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -79,5 +82,26 @@ fn each_mark_of_a_request_has_the_meaning_of_its_extension() {
         let request = received(message).extended(extensions).unwrap();
         assert_eq!(request, received(marked));
         assert_eq!(&*MarkedRequest::from(&request).message, marked);
+    }
+}
+
+#[test]
+fn a_full_holder_is_encoded_as_later_and_other_outcomes_as_they_are() {
+    let sent = |outcome: &Outcome| -> Outcome {
+        let mut bytes = Vec::new();
+        codec::encode(outcome, &mut bytes, usize::MAX).unwrap();
+        codec::decode(&bytes, Limits::default()).unwrap()
+    };
+    for why in [ACTOR_IS_FULL, NODE_IS_FULL] {
+        let full = Outcome::Full(why.into());
+        assert_eq!(sent(&full), Outcome::Later(why.into()));
+        assert_eq!(sent(&full).unmarked(), full);
+    }
+    for outcome in [
+        Outcome::Answered("7".into()),
+        Outcome::Later("the actor moves".into()),
+        Outcome::Failed(DurableError::Unknown("no answer".into())),
+    ] {
+        assert_eq!(sent(&outcome).unmarked(), outcome);
     }
 }
