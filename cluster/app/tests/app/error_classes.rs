@@ -3,8 +3,11 @@
 use std::error::Error as StdError;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+use tokio::time::timeout;
 use umbel::durable::{Durables, MemoryStore};
 use umbel::http::Problem;
 use umbel::http::axum::{body::to_bytes, response::IntoResponse};
@@ -76,6 +79,9 @@ impl Bank {
     }
 }
 
+static ATTEMPTS: AtomicU32 = AtomicU32::new(0);
+static REPEATED: Notify = Notify::const_new();
+
 #[derive(Default, Serialize, Deserialize)]
 struct Wallet {
     is_repaired: bool,
@@ -85,6 +91,14 @@ struct Wallet {
 impl Wallet {
     pub fn pay(&mut self, why: PayError) -> Result<(), PayError> {
         if self.is_repaired { Ok(()) } else { Err(why) }
+    }
+
+    pub fn fail_once(&mut self, why: PayError) -> Result<(), PayError> {
+        if ATTEMPTS.fetch_add(1, Relaxed) == 0 {
+            return Err(why);
+        }
+        REPEATED.notify_one();
+        Ok(())
     }
 
     pub fn repair(&mut self) {
@@ -106,6 +120,7 @@ async fn the_class_of_an_error_decides_the_status_for_an_actor_and_a_service() {
             let typed = BankRef::service(&services, name).pay(why.clone()).await.unwrap_err();
             assert_response(typed, status).await;
             let untyped = services.call(name, bank::Pay { why: why.clone() }).await.unwrap_err();
+            assert_eq!(untyped.is_the_services(), status != 409, "for the breaker of {name}");
             assert_eq!(Problem::from(untyped).status(), status, "{name}");
         }
     }
@@ -164,4 +179,24 @@ async fn a_box_keeps_the_answer_of_a_service_and_shows_no_internal_text() {
     assert_response(Box::<dyn StdError>::from(Box::new(refusal())), 500).await;
     assert_response(Error::Failed(Box::new(io())), 500).await;
     assert_response(Error::Failed(Box::<str>::from("expired")), 409).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_class_decides_whether_a_durable_method_runs_again() {
+    let durables = Durables::start(&System::new("test"), MemoryStore::new()).await.unwrap();
+    let wallets = durables.run::<Wallet>().await.unwrap();
+    let has_run_again = async || {
+        let repeated = timeout(Duration::from_secs(60), REPEATED.notified()).await;
+        assert_ne!(ATTEMPTS.swap(0, Relaxed), 0);
+        repeated.is_ok()
+    };
+    for (why, status) in cases() {
+        let wallet = wallets.get(status.to_string());
+        wallet.fail_once(why.clone()).await.unwrap_err();
+        assert!(!has_run_again().await, "without an id: {status}");
+        _ = wallet.fail_once(why.clone()).once("id").await;
+        assert_eq!(has_run_again().await, matches!(status, 503 | 504), "with an id: {status}");
+        wallet.fail_once(why).tell().await.unwrap();
+        assert_eq!(has_run_again().await, status != 409, "as a job: {status}");
+    }
 }

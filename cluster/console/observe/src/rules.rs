@@ -203,6 +203,31 @@ mod tests {
     use crate::schema::Item;
 
     #[test]
+    fn the_text_of_a_finding_blames_the_database_only_if_the_field_is_missing() {
+        for (blames_database, cause, found) in [
+            (Some(true), "", 1),
+            (Some(false), "database", 0),
+            (None, "database", 1),
+            (None, "", 0),
+        ] {
+            let finding = Finding::critical("no_quorum", "cluster", String::new()).cause(cause);
+            let attention = vec![Finding { blames_database, ..finding }];
+            let data = Data { attention, ..Data::default() };
+            assert_eq!(data.findings_on("database").len(), found, "{blames_database:?}, {cause}");
+        }
+    }
+
+    #[test]
+    fn findings_over_the_limit_are_counted_in_the_others() {
+        for (more, unlisted) in [(0, None), (3, Some(3))] {
+            let finding = Finding::warning("late_mail", "durable", String::new());
+            let mut findings = vec![finding; PER_RULE_MAX + more];
+            limit(&mut findings);
+            assert_eq!((findings.len(), findings[0].unlisted), (PER_RULE_MAX, unlisted));
+        }
+    }
+
+    #[test]
     fn a_singleton_is_explained_by_the_failure_of_its_holder_and_of_no_other_node() {
         let down =
             |node| Finding::critical("node_down", "cluster", String::new()).about(node, &[node]);
