@@ -25,6 +25,9 @@ use crate::limits::reason;
 use crate::store::State;
 use crate::variants;
 
+/// The share of the reading turns whose state is compared, which takes two encodings. It serves only a warning.
+const WATCH_ONE_IN: u64 = if cfg!(debug_assertions) { 1 } else { 256 };
+
 /// A function that creates a turn.
 pub(crate) type Runner = fn(Arc<Setting>, Start) -> Attempt;
 
@@ -91,8 +94,7 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
         Some(Err(why)) => return Ending::Failed(Unreadable(reason(&why))),
         None => Decoded::unstored(A::default()),
     };
-    // The comparison takes two encodings.
-    let is_watched = only_reads && cfg!(debug_assertions);
+    let is_watched = only_reads && start.turn.is_multiple_of(WATCH_ONE_IN);
     let seen = if is_watched { state.value.encode(&state.unknown).ok() } else { None };
     let mut turn = Turn::new(setting, start);
     let answer = umbel_actors::__simulated!(

@@ -146,13 +146,12 @@ impl Turnstile {
 }
 
 #[tokio::test(start_paused = true)]
-#[cfg_attr(not(debug_assertions), ignore = "only a debug build compares the state")]
 async fn a_durable_method_that_changes_its_state_through_a_shared_reference_is_logged_once() {
     let (log, _logging) = Log::start();
     let durables = Durables::start(&System::new("test"), MemoryStore::new()).await.unwrap();
     let turnstile = durables.run::<Turnstile>().await.unwrap().get("north");
     for people in [0, 1] {
-        for _ in 0..2 {
+        for _ in 0..if cfg!(debug_assertions) { 2 } else { 10_000 } {
             turnstile.pass(people).await.unwrap();
         }
         assert_eq!(log.warnings().len(), people as usize);
