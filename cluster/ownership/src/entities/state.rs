@@ -4,14 +4,16 @@
 //! as names, and serde can write a field under another name than it reads. So the sender reads its own
 //! text. If that does not restore the state, the state travels *by order*, in the encoding of messages.
 //! If it has names there, a new version can still change its fields. A state that both forms would
-//! damage does not move.
+//! damage moves with a warning, because a refusal would lose all of it.
 
 mod digest;
+mod renames;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use umbel_actors::codec::__private::keeps_more;
 use umbel_actors::codec::{self, EncodeError};
+use umbel_actors::supervision::__private::contained;
 
 use super::encoding::{self, VALUE_BYTES_MAX, guarded};
 use super::key::Key;
@@ -56,20 +58,15 @@ fn write<T: Serialize + DeserializeOwned>(state: &T) -> Result<String, String> {
     if by_name.as_ref().is_some_and(is_same) {
         return written;
     }
-    let mut bytes = Vec::new();
-    match codec::encode_message(state, &mut bytes, VALUE_BYTES_MAX / 2 - 1) {
-        Ok(()) => {}
-        // Neither form restores the state.
-        Err(EncodeError::Unencodable(why)) => return Err(why),
-        Err(_) => return written,
-    }
-    let Some((head, by_order)) = write_by_order(&bytes) else { return written };
+    let Some((head, by_order)) = write_by_order(state) else { return written };
     let text = text.unwrap_or_default();
     // Some states differ after any round trip, for example if they write the age of an instant or a field that they
-    // do not read. They travel by order only if that restores a part that RON does not.
+    // do not read. They travel by order only if that restores a part or a renamed field that RON does not.
     if let Some(by_name) = &by_name
         && !is_same(&by_order)
         && !keeps_more(state, &by_order, by_name)
+        && (renames::read::<T>(text).is_none()
+            || digest::of_value(by_name) == digest::of_value(&by_order))
     {
         return written;
     }
@@ -77,9 +74,27 @@ fn write<T: Serialize + DeserializeOwned>(state: &T) -> Result<String, String> {
 }
 
 /// Returns the form by order without its RON, and the copy that a receiver would read.
-fn write_by_order<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<(String, T)> {
-    let copy = encoding::decode(bytes).ok()?;
+fn write_by_order<T: Serialize + DeserializeOwned>(state: &T) -> Option<(String, T)> {
+    let bytes = guarded(|| encode(state)).ok()?;
+    let copy = encoding::decode(&bytes).ok()?;
     Some((format!("{BY_ORDER}{} {} ", digest::of_layout(&copy)?, hex::encode(bytes)), copy))
+}
+
+/// Encodes a state as a message, also if such a message would be refused as damaged.
+fn encode<T: Serialize + DeserializeOwned>(state: &T) -> Result<Vec<u8>, EncodeError> {
+    let mut bytes = Vec::new();
+    let bytes_max = VALUE_BYTES_MAX / 2 - 1;
+    match codec::encode_message(state, &mut bytes, bytes_max) {
+        Err(EncodeError::Unencodable(why)) => {
+            codec::encode_with_names(state, &mut bytes, bytes_max)?;
+            tracing::warn!(
+                target: "umbel", state = std::any::type_name::<T>(), %why,
+                "a moving state may arrive changed"
+            );
+        }
+        encoded => encoded?,
+    }
+    Ok(bytes)
 }
 
 fn read<T: Serialize + DeserializeOwned>(state: &str) -> Result<T, String> {
@@ -101,8 +116,22 @@ fn read<T: Serialize + DeserializeOwned>(state: &str) -> Result<T, String> {
     Ok(state)
 }
 
-fn read_by_name<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    ron::from_str(text).map_err(|why| why.to_string())
+/// Reads RON. It can have names that the state only writes, if the form by order has failed.
+fn read_by_name<T: Serialize + DeserializeOwned>(text: &str) -> Result<T, String> {
+    let writes_text = |state: &T| ron::to_string(state).is_ok_and(|it| words(&it) == words(text));
+    let plain = ron::from_str(text).map_err(|why| why.to_string());
+    match contained::run(|| renames::read(text).filter(writes_text)) {
+        Ok(Some(guessed)) if !plain.as_ref().is_ok_and(writes_text) => Ok(guessed),
+        _ => plain,
+    }
+}
+
+/// Returns the pieces of RON between its brackets and commas. They are sorted, because each hash map has
+/// its own order.
+fn words(text: &str) -> Vec<&str> {
+    let mut words: Vec<_> = text.split([',', '(', ')', '[', ']', '{', '}']).collect();
+    words.sort_unstable();
+    words
 }
 
 /// Returns the three parts of a state by order.

@@ -107,6 +107,7 @@ fn a_state_whose_names_are_only_written_moves_with_all_its_fields() {
     let orders = (0..20).map(|it| (it, vec![Order::InProgress { cents: Some(it) }]));
     let shop = Shop { open_orders: Some(orders.collect()) };
     assert_eq!(moved(&shop), shop);
+    assert_eq!(read(&ron::to_string(&shop).unwrap()), Ok(shop));
 }
 
 #[test]
@@ -152,11 +153,22 @@ fn a_state_that_ron_misreads_survives_a_new_field_and_a_rollback() {
 }
 
 #[test]
-fn a_state_that_both_forms_would_damage_does_not_move() {
+fn a_state_that_both_forms_would_damage_moves_with_its_other_parts() {
     states! {
         #[serde(untagged)] enum Seat { Any { row: u8 }, Fixed { row: u8, number: u8 } }
     }
-    assert_eq!(moved(&Seat::Any { row: 1 }), Seat::Any { row: 1 });
-    let why = write(&Seat::Fixed { row: 1, number: 2 }).unwrap_err();
-    assert!(why.contains("lose its field `number`"), "{why}");
+    let seat = || Seat::Fixed { row: 1, number: 2 };
+    assert_eq!(moved(&(7_u8, seat())), (7, Seat::Any { row: 1 }));
+    // RON cannot write this one.
+    assert_eq!(moved(&(linked(), seat())), (linked(), Seat::Any { row: 1 }));
+}
+
+#[test]
+fn a_new_version_may_reorder_fields_whose_names_are_only_written() {
+    states! {
+        #[serde(rename_all(serialize = "camelCase"))] struct Old { paid_cents: u8, due_cents: u8 }
+        #[serde(rename_all(serialize = "camelCase"))] struct New { due_cents: u8, paid_cents: u8 }
+    }
+    let state = write(&Old { paid_cents: 1, due_cents: 2 }).unwrap();
+    assert_eq!(read(&state), Ok(New { due_cents: 2, paid_cents: 1 }));
 }
