@@ -219,8 +219,8 @@ impl Holding {
         orders.wait_for(|order| *order != Order::Run).await.map_or(Order::Close, |order| *order)
     }
 
-    /// Returns the next holder, unless its session has ended or it is not linked. Waits until the deadline for one that
-    /// is not present: a node that has just started can be linked with the leader long before all others.
+    /// Returns the next holder, unless its session has ended. Waits until the deadline for one that is
+    /// not present: a node that has just started can be linked with the leader long before all others.
     pub(crate) async fn successor(&self, moving: Move, deadline: Instant) -> Option<Successor> {
         let is_known = self.shared.until(|state| {
             let session = state.table.sessions().get(&moving.to);
@@ -229,8 +229,7 @@ impl Holding {
         let _ = timeout_at(deadline, is_known).await;
         let enrolment =
             self.shared.state.lock().table.sessions().get(&moving.to)?.enrolment.clone();
-        let is_linked = self.shared.links.reaches(enrolment.node.name.as_str());
-        is_linked.then_some(Successor { session: moving.to, enrolment })
+        Some(Successor { session: moving.to, enrolment })
     }
 
     /// Waits until the previous holder can run no entity of this shard any more, and announces the loan

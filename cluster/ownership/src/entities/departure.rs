@@ -138,23 +138,36 @@ impl Departure {
         None
     }
 
-    /// Ends the entities of a shard that no node takes, before it is released.
+    /// Ends the entities before their shard is released. Their states go to `next`, if its link has come up by then.
     pub(super) async fn end(
         self: Arc<Self>,
+        holding: &Holding,
         why: Parting,
+        next: Option<&Successor>,
         entities: Vec<Migrating>,
         deadline: Instant,
     ) {
         self.losses.expect(entities.len());
         let late = entities.into_iter().map(|entity| self.part(entity, why)).collect();
+        let mut records = Vec::new();
+        let mut slice = TimeSlice::default();
         for (key, Parted { entity, snapshot }) in self.finish(late, deadline).await {
+            slice.next_turn().await;
             let why = DeadLetterReason::Timer("no node can take the timers of its entity");
             self.host.report(&*key, snapshot.timers.len(), why);
-            if !entity.is_some_and(|entity| entity.has_state_to_move()) {
+            let snapshot = self.snapshot(&*key, Parted::new(entity, Vec::new()));
+            if snapshot.is_empty() {
                 self.losses.spare(1);
+            } else if let Some(record) = self.host.codec.encode(Record::Entity(&*key, &snapshot)) {
+                records.push(record);
+            } else {
+                self.losses.explain(Some(&*key), "its key or its state cannot be encoded");
             }
         }
-        self.losses.explain(None, "the next holder has ended, or is not linked");
+        let Some(next) = next else {
+            return self.losses.explain(None, "the next holder has ended");
+        };
+        self.confirm(records.len(), inbox::send_records(holding, next, records).await);
     }
 
     /// Returns the entities whose last turns end before the deadline. Their time begins anew at a thaw.

@@ -30,9 +30,6 @@ pub(super) trait Instance: Any + Send {
     /// Encodes the state. Returns `None` if states do not move.
     fn write(&self) -> Option<Result<String, String>>;
 
-    /// Returns whether the entity has started, and states move.
-    fn has_state_to_move(&self) -> bool;
-
     /// Decodes the state.
     fn read(&mut self, state: &str) -> Result<(), String>;
 }

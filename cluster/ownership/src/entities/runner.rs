@@ -255,8 +255,10 @@ impl OpenShard<'_> {
             Parting::Moving => deadline,
             _ => self.runner.settings().finish_by(&holding.shared),
         };
-        // Without a next holder, the queues cannot move.
-        while next.is_none()
+        let links = &holding.shared.links;
+        let lender = next.as_ref().filter(|it| links.reaches(it.enrolment.node.name.as_str()));
+        // Without a link to a next holder, the queues cannot move.
+        while lender.is_none()
             && Instant::now() + STOP_TIME_MIN < deadline
             && !self.with(|shard, _| shard.is_drained()).await?
         {
@@ -267,14 +269,14 @@ impl OpenShard<'_> {
             Some((Departure::new(worker.host().clone(), &shard), entities))
         });
         let (departure, entities) = closed.await?.ok_or(WORKER_ENDED)?;
-        if let Some(next) = &next {
+        if let Some(next) = lender {
             let unsaved = self.unsaved.as_deref().map(Unsaved::all).unwrap_or_default();
             if departure.hand_over(holding, next, entities, unsaved).await {
                 return Ok(());
             }
         } else {
             let deadline = deadline.max(after(STOP_TIME_MIN));
-            departure.end(why, entities, deadline).await;
+            departure.end(holding, why, next.as_ref(), entities, deadline).await;
         }
         if timeout_at(deadline.max(after(STOP_TIME_MIN)), self.save()).await.is_err() {
             tracing::error!(

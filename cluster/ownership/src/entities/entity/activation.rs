@@ -160,10 +160,6 @@ impl<E: AsyncEntity> Instance for Activation<E> {
         Some((codec.write)(self.state.as_ref()?))
     }
 
-    fn has_state_to_move(&self) -> bool {
-        self.state.is_some() && self.environment.options.codec.is_some()
-    }
-
     fn read(&mut self, state: &str) -> Result<(), String> {
         let codec = self.environment.options.codec.as_ref().ok_or(NO_CODEC)?;
         self.state = Some(Contained::new((codec.read)(state)?));

@@ -1,17 +1,21 @@
 //! Planned moves that overlap with another change of the cluster.
 
 use futures_util::future::{BoxFuture, join_all};
+use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use umbel_actors::simple::ActorResult;
 use umbel_cluster::{Connection, Listener, MemoryTransport, Node, Transport, TransportError};
-use umbel_ownership::Ownership;
+use umbel_ownership::entities::{AsyncEntity, EntityError, Parting};
+use umbel_ownership::{EntityContext, EntityOptions, Ownership};
 use umbel_protocol::Identity;
 
 use super::wallet::{Bank, Order, Wallet, held_by};
 use crate::cluster::{Cluster, Member, SECOND, VOTERS, until};
 use crate::fleet::Fleet;
 
-/// A transport whose dials take a second, except those to the voters.
-struct Distant(MemoryTransport);
+/// A transport whose dials wait for a signal, or else for a second, except those to the voters.
+struct Distant(MemoryTransport, Option<CancellationToken>);
 
 type Pending<T> = BoxFuture<'static, Result<T, TransportError>>;
 
@@ -26,15 +30,19 @@ impl Transport for Distant {
 
     fn dial(&self, address: &str) -> Pending<Connection> {
         let (dial, is_far) = (self.0.dial(address), !VOTERS.contains(&address));
+        let signal = self.1.clone().filter(|_| is_far);
         Box::pin(async move {
-            sleep(SECOND * u32::from(is_far)).await;
+            match signal {
+                Some(signal) => signal.cancelled().await,
+                None => sleep(SECOND * u32::from(is_far)).await,
+            }
             dial.await
         })
     }
 }
 
 async fn distant(cluster: &Cluster, name: &str) -> Member {
-    let node = Node::builder().transport(Distant(cluster.transport(name))).listen(name);
+    let node = Node::builder().transport(Distant(cluster.transport(name), None)).listen(name);
     let node = node.join(VOTERS).start().await.unwrap();
     Member { owned: Ownership::builder(&node).voters(VOTERS).start().await.unwrap(), node }
 }
@@ -54,6 +62,59 @@ async fn a_move_to_a_node_that_has_just_started_waits_for_its_link() {
     assert!(report.is_clean(), "{report:?}");
     sleep(10 * SECOND).await;
     assert_eq!(wallets.ask(1, Order::Read).await, Ok(vec![1, 2]));
+}
+
+/// An entity whose hook `stopped` gives a signal, and then takes half a second.
+#[derive(Serialize, Deserialize)]
+struct Signalling(Vec<u64>);
+
+impl AsyncEntity for Signalling {
+    type Key = u64;
+    type Message = Order;
+    type Resources = CancellationToken;
+
+    async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
+        Ok(Self(Vec::new()))
+    }
+
+    async fn handle(&mut self, order: Order, _: &mut EntityContext<'_, Self>) -> ActorResult {
+        match order {
+            Order::Add(number, _) => self.0.push(number),
+            Order::Read(reply) => reply.send(self.0.clone()),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn stopped(&mut self, _: Parting, context: &mut EntityContext<'_, Self>) -> ActorResult {
+        context.resources().cancel();
+        sleep(SECOND / 2).await;
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_state_moves_over_a_link_that_comes_up_during_the_last_hook() {
+    let ((cluster, _voters), signal) = (Cluster::of_three().await, CancellationToken::new());
+    let start = async |name: &str| {
+        let transport = Distant(cluster.transport(name), Some(signal.clone()));
+        let node = Node::builder().transport(transport).listen(name);
+        let node = node.join(VOTERS).start().await.unwrap();
+        // The hook must run before the first dial times out.
+        let builder = Ownership::builder(&node).voters(VOTERS).move_within(2 * SECOND);
+        let owned = builder.start().await.unwrap();
+        let options = EntityOptions::<Signalling>::with_resources(signal.clone());
+        let lists = owned.entities_with("lists", options.shards(1).move_states()).await.unwrap();
+        (Member { node, owned }, lists)
+    };
+    let (d, lists) = start("d").await;
+    lists.tell(1, Order::Add(7, 0)).await.unwrap();
+    assert_eq!(lists.ask(1, Order::Read).await, Ok(vec![7]));
+
+    let (e, lists) = start("e").await;
+    assert!(!d.node.linked().contains(&e.node.id()));
+    let report = d.node.leave(30 * SECOND).await;
+    assert_eq!(lists.ask(1, Order::Read).await, Ok(vec![7]), "{report:?}");
 }
 
 #[tokio::test(start_paused = true)]
