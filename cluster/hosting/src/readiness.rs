@@ -50,7 +50,12 @@ impl Readiness {
 
 /// Checks the part `node` of an application's `/readyz`. Other parts report its start and its end.
 pub fn check_node(node: &Node) -> Result<(), &'static str> {
-    match Readiness::to_serve(node) {
+    let readiness = match node.owner() {
+        Some(_) => Readiness::to_serve(node),
+        // Unlike a plain node, an application cannot serve without its ownership.
+        None => Readiness::OutsideQuorum,
+    };
+    match readiness {
         // An application often has no voters.
         Readiness::OutsideQuorum => Err("no lease, or not able to vote yet; see `umbel status`"),
         other => other.check(),

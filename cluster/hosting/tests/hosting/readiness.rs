@@ -106,3 +106,9 @@ async fn the_probes_answer_while_the_metrics_wait_for_a_lock() {
     drop(locked);
     assert!(metrics.await.unwrap().contains("ours 1"));
 }
+
+#[tokio::test]
+async fn the_node_of_an_application_is_unready_without_its_ownership() {
+    let host = host(&authority(), "a", None).await;
+    assert!(umbel_hosting::__private::check_node(host.node()).is_err());
+}
