@@ -53,6 +53,8 @@ impl Lifecycle {
     }
 
     /// Returns whether a poll is running that the origin does not list.
+    ///
+    /// The start of a poll can be `Relaxed`: a reader that has seen it drop a sender also sees its start.
     pub(crate) fn has_early_poll(&self) -> bool {
         self.polls.of_hook.load(SeqCst) || self.polls.of_tasks.load(SeqCst) > 0
     }
@@ -104,6 +106,7 @@ impl Drop for PollGuard<'_> {
         // With `SeqCst`, either a reader sees this end, or this thread sees the new origin and wakes that reader.
         match self.kind {
             Kind::EarlyHook if polls.has_tasks.load(Relaxed) => polls.of_hook.store(false, SeqCst),
+            // Without a task, only this poll can have created the origin.
             Kind::EarlyHook => polls.of_hook.store(false, Release),
             Kind::EarlyTask => _ = polls.of_tasks.fetch_sub(1, SeqCst),
             Kind::Listed(listed) => number = Some(listed),

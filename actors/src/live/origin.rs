@@ -114,7 +114,8 @@ impl Origin {
 
     /// Records the end of an entity's poll. An entity has only one at a time.
     pub(crate) fn end_only_poll(&self) {
-        self.polls.lock().running.clear();
+        // `clear` would free the set's memory, so that each poll would allocate.
+        self.polls.lock().running.pop_first();
         self.poll_returned.notify_waiters();
     }
 }

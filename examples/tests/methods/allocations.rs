@@ -5,7 +5,11 @@
 use std::alloc::{GlobalAlloc, Layout, System as Malloc};
 use std::cell::Cell;
 
+use umbel::live::{Feed, stream};
+use umbel::ownership::{EntityOptions, Ownership};
 use umbel::{Actor, ActorResult, Context, Message, Reply, System};
+
+use crate::nodes::{SECOND, nodes};
 
 thread_local! {
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
@@ -81,4 +85,28 @@ async fn a_local_call_has_the_size_and_the_allocations_of_a_message_by_hand() {
         by_hand.ask(|reply| Add(1, Some(reply))).await.unwrap();
     });
     assert_eq!((by_methods, size_of::<CounterMessage>()), (by_hand.await, size_of::<Add>()));
+}
+
+#[derive(Default)]
+struct Room;
+
+#[umbel::actor(entity(key = u8))]
+impl Room {
+    pub fn ping(&self) {}
+
+    pub fn lines(&self) -> Feed<u8> {
+        Feed::new(stream::pending())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_feed_adds_no_allocation_to_the_calls_of_an_entity() {
+    let [node] = nodes().await;
+    let owned = Ownership::start(&node).await.unwrap();
+    let rooms = owned.entities_with::<Room>("rooms", EntityOptions::new()).await.unwrap();
+    let room = RoomRef::entity(&rooms, 1);
+    let ping = async || room.ping().within(60 * SECOND).await.unwrap();
+    let without_feed = allocations(ping).await;
+    let _feed = room.lines().await.unwrap();
+    assert_eq!(allocations(ping).await, without_feed);
 }
