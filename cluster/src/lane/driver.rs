@@ -282,9 +282,7 @@ impl Driver {
                 if let Err(why) = delivered {
                     self.undelivered(actor, asks, why);
                 }
-                for (ask, why) in self.lane.held.end() {
-                    self.lane.send_refusal(ask, &why);
-                }
+                self.lane.held.end(|ask, why| self.lane.send_refusal(ask, &why));
             }
             Frame::Answer { correlation, asks, payload } => {
                 // If an ask is already cancelled, decoding the answer fails, because the ask is

@@ -59,9 +59,7 @@ pub(super) fn deliver(
                     lane.peers_asks.close(ask.correlation);
                 }
             }
-            for (ask, why) in lane.held_by_bulk.end() {
-                lane.send_refusal(ask, &why);
-            }
+            lane.held_by_bulk.end(|ask, why| lane.send_refusal(ask, &why));
             undelivered.into_iter().next().map_or(Ok(()), Err)
         }
         Frame::Answer { correlation, asks, payload, .. } => {

@@ -30,6 +30,8 @@ impl DataLane {
             // Large messages may be lost. The link closes, and the watch ends with `NodeDown`.
             return;
         }
+        self.held.flush().await;
+        self.held_by_bulk.flush().await;
         self.outbox.wait_for_short_queue().await;
         let mut bytes = Vec::new();
         codec::encode(why, &mut bytes, self.frame_bytes_max)
