@@ -146,6 +146,9 @@ pub(super) async fn mail(fleet: &mut Fleet, old: &Programs, new: &Programs) -> R
 pub(super) async fn rollback(fleet: &mut Fleet, old: &Programs, new: &Programs) -> Result<()> {
     fleet.form(&VOTERS, new).await?;
     go_back(fleet, old, new, now()).await?;
+    if fleet.settle().await?.format == 1 {
+        return Err("the table's format was never raised, so the trial proves nothing".into());
+    }
     fleet.close().await
 }
 
