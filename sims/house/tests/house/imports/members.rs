@@ -202,7 +202,7 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-observe",
-        folder: "cluster/console/observe",
+        folder: "cluster/observe",
         ours: &["umbel-protocol", "umbel-actors"],
         ours_in_tests: &[],
         others: None,

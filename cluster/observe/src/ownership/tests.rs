@@ -212,7 +212,7 @@ fn each_metric_and_rule_is_in_the_manual_and_each_alert_reads_one_that_exists() 
     let read =
         |path| std::fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let [metrics, commands] =
-        ["../../../docs/reference/metrics.md", "../../../docs/reference/commands.md"].map(read);
+        ["../../docs/reference/metrics.md", "../../docs/reference/commands.md"].map(read);
     for series in exported(vec![healthy()]) {
         let name = series.split(['{', ' ']).next().unwrap();
         assert!(metrics.contains(&format!("| `{name}` |")), "{name}");
