@@ -8,6 +8,7 @@ mod named;
 mod owned;
 mod recipient;
 mod sending;
+pub(crate) mod slot;
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -28,15 +29,15 @@ use self::local::LocalActor;
 pub use self::local::WeakAddress;
 pub use self::recipient::Recipient;
 use self::sending::{Destination, Mode, Sending};
-use crate::ask::reply::Reply;
-use crate::clock::after;
+use self::slot::{Slot, with_message};
 use crate::error::{AskError, TellError};
-use crate::hooks;
+use crate::lifecycle::hooks;
 use crate::mailbox::coop_budget::tell_takes_budget;
+use crate::message::ask::reply::Reply;
 use crate::message::{Message, RemoteMessage};
-use crate::named::Named;
-use crate::owned::Locator;
-use crate::slot::{Slot, with_message};
+use crate::runtime::clock::after;
+use crate::wire::named::Named;
+use crate::wire::owned::Locator;
 use crate::wire::{self, ActorPath, Deliver, Imported, Route};
 
 /// The default deadline of an ask: 5 s, OTP's default for `gen_server:call`.
@@ -97,7 +98,7 @@ impl<M: Message> Address<M> {
             tokio::task::coop::consume_budget().await;
         }
         #[cfg(feature = "simulation")]
-        std::future::poll_fn(crate::simulation::poll_yield).await;
+        std::future::poll_fn(crate::testing::simulation::poll_yield).await;
         let Some(waiting) = self.begin_tell(message, None) else { return Ok(()) };
         waiting.await
     }
@@ -121,7 +122,7 @@ impl<M: Message> Address<M> {
             tokio::task::coop::consume_budget().await;
         }
         #[cfg(feature = "simulation")]
-        std::future::poll_fn(crate::simulation::poll_yield).await;
+        std::future::poll_fn(crate::testing::simulation::poll_yield).await;
         let Some(waiting) = self.begin_tell(message, deadline) else { return Ok(()) };
         waiting.await
     }

@@ -1,5 +1,7 @@
 //! The errors of [`Address::tell`](crate::Address::tell) and [`Address::ask`](crate::Address::ask).
 
+pub(crate) mod dead_letter;
+pub(crate) mod exit;
 mod unanswered;
 
 use std::time::Duration;

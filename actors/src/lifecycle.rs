@@ -1,11 +1,16 @@
 //! The part of an incarnation that does not depend on the type of its messages.
 
+pub(crate) mod current;
 pub(crate) mod cycles;
 mod dependents;
 mod feeds;
 mod grace;
+pub(crate) mod hooks;
+pub(crate) mod origin;
 mod piped;
 mod state;
+pub(crate) mod timer;
+pub(crate) mod watch;
 
 use std::any::Any;
 use std::pin::pin;
@@ -23,14 +28,14 @@ use self::feeds::EarlyPolls;
 pub(crate) use self::grace::Grace;
 pub(crate) use self::piped::{Work, WorkGuard};
 pub(crate) use self::state::{Event, Phase, Request, State};
-use crate::exit::Exit;
+use crate::address::slot::AnySlot;
+use crate::error::exit::Exit;
 use crate::mailbox::gate::Gate;
 use crate::mailbox::progress::Progress;
-use crate::slot::AnySlot;
 
 /// The state of an incarnation, the bound of its mailbox, and everything that ends with it.
 ///
-/// The gate comes last, for the order of the fields of an [`Incarnation`](crate::slot::Incarnation).
+/// The gate comes last, for the order of the fields of an [`Incarnation`](crate::address::slot::Incarnation).
 #[repr(C)]
 pub(crate) struct Lifecycle {
     state: AtomicU8,

@@ -7,13 +7,15 @@ pub(crate) mod coop_budget;
 pub(crate) mod envelope;
 pub(crate) mod gate;
 pub(crate) mod progress;
+#[cfg(test)]
+mod races;
 pub(crate) mod ractor_mailbox;
 pub(crate) mod restart_buffer;
 pub(crate) mod retained_mailbox;
 
 use std::num::NonZeroUsize;
 
-use crate::sync;
+use crate::runtime::sync;
 
 /// The options of an actor's mailbox.
 #[derive(Clone, Copy, Debug)]

@@ -1,5 +1,7 @@
 //! The wrapper around an actor of ractor's trait.
 
+pub(crate) mod myself;
+
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::panic::resume_unwind;
@@ -13,8 +15,9 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use umbel_supervision::__private::chain;
 use umbel_supervision::__private::contained::Contained;
 
-use crate::exit::Exit;
-use crate::hooks::{HookContext, HookScope};
+use crate::address::slot::{Incarnation, IncarnationGuard, Reader, SlotOwner, Turn};
+use crate::error::exit::Exit;
+use crate::lifecycle::hooks::{HookContext, HookScope};
 use crate::lifecycle::{AnyIncarnation, Lifecycle};
 use crate::mailbox::MailboxOptions;
 use crate::mailbox::backlog::Refill;
@@ -22,9 +25,8 @@ use crate::mailbox::coop_budget::Pace;
 use crate::mailbox::envelope::{Admission, Envelope};
 use crate::mailbox::ractor_mailbox::{self, RactorMailbox};
 use crate::message::Message;
-use crate::slot::{Incarnation, IncarnationGuard, Reader, SlotOwner, Turn};
+use crate::runtime::time_slice::TimeSlice;
 use crate::system::System;
-use crate::time_slice::TimeSlice;
 
 type HookResult<T = ()> = Result<T, ActorProcessingErr>;
 

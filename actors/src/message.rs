@@ -1,5 +1,8 @@
 //! Message types.
 
+pub(crate) mod ask;
+pub(crate) mod trace;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -30,6 +30,10 @@
 //! # }
 //! ```
 
+pub(crate) mod audit;
+pub(crate) mod buggify;
+pub(crate) mod simulation;
+
 use std::fmt;
 use std::future::poll_fn;
 use std::marker::PhantomData;
@@ -40,11 +44,11 @@ use futures_util::FutureExt;
 use tokio::task::coop::unconstrained;
 
 use crate::address::Address;
-use crate::exit::Exit;
+use crate::address::slot::{IncarnationGuard, Place, Reader, Slot, SlotOwner};
+use crate::error::exit::Exit;
 use crate::lifecycle::{Event, Request};
 use crate::message::Message;
 use crate::simple::{Actor, ActorResult, Context};
-use crate::slot::{IncarnationGuard, Place, Reader, Slot, SlotOwner};
 use crate::system::System;
 
 /// A [`Context`] without a running actor, for a test that calls the hooks itself.

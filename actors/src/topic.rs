@@ -32,8 +32,8 @@ use self::table::Listing;
 pub(crate) use self::table::TopicTable;
 use crate::address::Address;
 use crate::error::TellError;
-use crate::inspect::{AnyTopic, TopicReading};
 use crate::message::Message;
+use crate::system::inspect::{AnyTopic, TopicReading};
 
 /// The default capacity of a subscription, in messages.
 pub const SUBSCRIPTION_CAPACITY: usize = 1024;

@@ -3,8 +3,13 @@
 //!
 //! Programs that run on one machine do not need this module.
 
+pub(crate) mod avoidance;
+pub(crate) mod deadlock;
 mod link;
+pub(crate) mod named;
 mod nowhere;
+pub(crate) mod owned;
+pub(crate) mod rendezvous;
 
 use std::any::Any;
 use std::fmt;
@@ -20,16 +25,16 @@ use umbel_derive::DebugAsDisplay;
 
 #[doc(hidden)]
 pub use self::link::Link;
+use self::named::Named;
 pub(crate) use self::nowhere::Nowhere;
+use self::owned::Locator;
+use crate::address::slot::ErasedSlot;
 use crate::codec::{EncodeError, Limits, pass};
-pub use crate::current::{current_trace, published};
 pub use crate::error::Unanswered;
+pub use crate::lifecycle::current::{current_trace, published};
+use crate::lifecycle::watch::Watch;
 pub use crate::mailbox::envelope::{Charge, Credit};
-use crate::named::Named;
-use crate::owned::Locator;
-use crate::slot::ErasedSlot;
-use crate::trace::TraceContext;
-use crate::watch::Watch;
+use crate::message::trace::TraceContext;
 
 /// The credit that a message from another node occupies in a mailbox, in addition to the bytes of
 /// its frame. It is part of the protocol: both ends count it.

@@ -7,10 +7,10 @@ use futures_util::future::BoxFuture;
 
 use super::sending::Destination;
 use super::{Address, Target};
-use crate::ask::reply::{Repeatable, Reply, ReplyCell};
 use crate::error::AskError;
-use crate::hooks;
+use crate::lifecycle::hooks;
 use crate::message::Message;
+use crate::message::ask::reply::{Repeatable, Reply, ReplyCell};
 
 /// A function that creates a request from its reply: a closure, or a variant whose only field is the reply.
 #[diagnostic::on_unimplemented(

@@ -7,14 +7,14 @@ use futures_util::future::BoxFuture;
 
 use super::sending::Destination;
 use super::{Address, Target};
-use crate::exit::Exit;
+use crate::address::slot::{Slot, SlotHead};
+use crate::error::exit::Exit;
+use crate::lifecycle::watch::Watch;
 use crate::lifecycle::{AnyIncarnation, Request};
 use crate::message::Message;
-use crate::named::Purpose;
-use crate::owned::Location;
-use crate::slot::{Slot, SlotHead};
 use crate::system::System;
-use crate::watch::Watch;
+use crate::wire::named::Purpose;
+use crate::wire::owned::Location;
 
 impl<M: Message> Address<M> {
     /// Watches the current incarnation of the actor, also one that is starting. Between two

@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures_util::future::select;
 use tokio::runtime::Handle;
 
-use crate::clock::{after, time_out};
-use crate::deadlock::{self, Receiver};
+use crate::address::slot::{AnySlot, Cycles, Outgoing, Sent};
 use crate::error::TellError;
-use crate::hooks;
-use crate::slot::{AnySlot, Cycles, Outgoing, Sent};
-use crate::watch::Watch;
+use crate::lifecycle::hooks;
+use crate::lifecycle::watch::Watch;
+use crate::runtime::clock::{after, time_out};
+use crate::wire::deadlock::{self, Receiver};
 use crate::wire::{ActorPath, Imported, Route, RouteError, Waits};
 
 /// The time after which a hook that waits for credit is logged. It may be in a cycle that no

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{Address, Target};
+use crate::address::slot::Slot;
 use crate::lifecycle::{AnyIncarnation, Request};
 use crate::message::Message;
-use crate::slot::Slot;
 
 /// An address that does not keep its actor running. See
 /// [`Actor::STOPS_WITH_LAST_ADDRESS`](crate::simple::Actor::STOPS_WITH_LAST_ADDRESS).

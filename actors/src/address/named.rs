@@ -9,14 +9,14 @@ use tokio::time::Instant;
 use super::endpoint::Endpoint;
 use super::sending::{Mode, RETRY_INTERVAL, Resolved, Search, Sending, Stall};
 use super::{ASK_DEADLINE, Address, Target};
-use crate::ask::reply::Repeatable;
-use crate::clock::{after, time_out};
+use crate::address::slot::{Outgoing, Sent};
+use crate::error::exit::Exit;
 use crate::error::{AskError, TellError};
-use crate::exit::Exit;
+use crate::lifecycle::watch::Watch;
 use crate::message::RemoteMessage;
-use crate::named::{Instance, Named, Purpose};
-use crate::slot::{Outgoing, Sent};
-use crate::watch::Watch;
+use crate::message::ask::reply::Repeatable;
+use crate::runtime::clock::{after, time_out};
+use crate::wire::named::{Instance, Named, Purpose};
 
 /// The attempt to ask one instance.
 pub(super) struct Attempt {

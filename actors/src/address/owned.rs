@@ -11,14 +11,14 @@ use tokio::time::{Instant, timeout_at};
 use super::endpoint::Endpoint;
 use super::sending::{Destination, Mode, RETRY_INTERVAL, Resolved, Search, Sending, Stall};
 use super::{ASK_DEADLINE, Address, Target};
-use crate::clock::time_out;
-use crate::dead_letter::{DeadLetter, DeadLetterReason};
+use crate::address::slot::{Outgoing, Sent};
 use crate::error::TellError;
+use crate::error::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::message::{Addressee, Message, RemoteMessage};
-use crate::owned::{Grant, Location, Locator};
-use crate::slot::{Outgoing, Sent};
-use crate::task;
+use crate::runtime::clock::time_out;
+use crate::runtime::task;
 use crate::wire::Unanswered;
+use crate::wire::owned::{Grant, Location, Locator};
 
 impl<M: RemoteMessage> Address<M> {
     /// Creates an address that follows an owned actor.

@@ -13,14 +13,14 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Address, AddressKey};
-use crate::ask::reply::{Answer, Repeatable, Reply};
+use crate::address::slot::{Delivery, ErasedSlot};
 use crate::codec::Limits;
 use crate::error::{AskError, TellError};
+use crate::lifecycle::watch::Watch;
 use crate::mailbox::envelope::Charge;
+use crate::message::ask::reply::{Answer, Repeatable, Reply};
+use crate::message::trace::TraceContext;
 use crate::message::{Message, RemoteMessage};
-use crate::slot::{Delivery, ErasedSlot};
-use crate::trace::TraceContext;
-use crate::watch::Watch;
 use crate::wire::{self, ActorPath, Deliver, Imported, Unanswered};
 
 /// A handle that sends messages of the type `T` to an actor whose own messages are of any type. With

@@ -14,14 +14,14 @@ use tokio::time::Instant;
 
 use super::endpoint::{Endpoint, EndpointRef, Refusal};
 use super::named::Attempt;
-use crate::ask::reply::Repeatable;
-use crate::clock::time_out;
+use crate::address::slot::{Cycles, Outgoing, Sent};
 use crate::error::{AskError, TellError};
-use crate::hooks;
+use crate::lifecycle::hooks;
 use crate::mailbox::envelope::PendingAsk;
-use crate::named::{Instance, Named, Purpose};
-use crate::owned::{Location, Locator, Placement};
-use crate::slot::{Cycles, Outgoing, Sent};
+use crate::message::ask::reply::Repeatable;
+use crate::runtime::clock::time_out;
+use crate::wire::named::{Instance, Named, Purpose};
+use crate::wire::owned::{Location, Locator, Placement};
 
 /// The pause before another attempt at the same actor. Its link may return, or another actor may replace it.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);

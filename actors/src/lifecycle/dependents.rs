@@ -19,10 +19,10 @@ use super::cycles::Awaited;
 use super::piped::Piped;
 use super::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::address::AddressKey;
-use crate::current::Current;
-use crate::hooks;
+use crate::address::slot::{AnySlot, while_draining};
+use crate::lifecycle::current::Current;
+use crate::lifecycle::hooks;
 use crate::live::Origin;
-use crate::slot::{AnySlot, while_draining};
 
 /// Time that the children of an actor have to stop, from the last message that one of them has taken.
 /// A [grace period](super::Grace) extends it.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use umbel_supervision::__private::time_to_drain;
 
-use crate::clock::{FAR_OFF, after};
-use crate::slot::SlotHead;
+use crate::address::slot::SlotHead;
+use crate::runtime::clock::{FAR_OFF, after};
 use crate::system::{Losses, SHUTDOWN_PER_ACTOR};
 
 /// The grace period of a shutdown or a move. The default limits of all actors expire at its end at the

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::current::Current;
+use crate::lifecycle::current::Current;
 use crate::lifecycle::{AnyIncarnation, Phase};
 
 /// The incarnation that has created a feed. It distinguishes a complete stream from one whose sender was dropped

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::task::{Context, Poll, ready};
 
-use crate::time_slice::TimeSlice;
+use crate::runtime::time_slice::TimeSlice;
 
 /// The pace of an actor that handles one message after the other. Even if it never waits, it must
 /// not block its thread.

@@ -7,9 +7,9 @@ use tracing::level_filters::LevelFilter;
 use tracing::{Level, Span};
 use umbel_supervision::__private::contained;
 
-use crate::current::current_trace;
 use crate::lifecycle::Work;
-use crate::trace::{TraceContext, Traces};
+use crate::lifecycle::current::current_trace;
+use crate::message::trace::{TraceContext, Traces};
 
 /// A message with its metadata.
 pub(crate) struct Envelope<M> {

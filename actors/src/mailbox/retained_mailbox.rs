@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::exit::Exit;
+use crate::error::exit::Exit;
 use crate::mailbox::envelope::Envelope;
 
 /// The unread messages of an actor that keeps them over a restart.

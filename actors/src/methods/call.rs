@@ -14,7 +14,7 @@ use super::route::Route;
 use super::routed_ask::RoutedAsk;
 use super::{Error, ErrorClass, Interface, Invocation, Method, Responder, Returns, Target};
 use crate::address::{Ask, Compose};
-use crate::ask::reply::Reply;
+use crate::message::ask::reply::Reply;
 
 /// A call of the method `M` that was not sent yet. Await it for the answer, or [`tell`](Call::tell) it.
 ///
@@ -241,7 +241,7 @@ impl<A: Interface, M: Method<A>> Future for CallFuture<'_, A, M> {
                     Ok(answer) => split::<A, M>(answer),
                     Err(why) => {
                         #[cfg(feature = "simulation")]
-                        crate::simulation::failed(name::<A, M>(), &why);
+                        crate::testing::simulation::failed(name::<A, M>(), &why);
                         Err(why.into())
                     }
                 })
@@ -263,7 +263,7 @@ impl<A: Interface, M: Method<A>> Way<'_, A, M> {
         *self = Self::Done;
         #[cfg(feature = "simulation")]
         if let Err(why) = &outcome {
-            crate::simulation::failed(name::<A, M>(), why);
+            crate::testing::simulation::failed(name::<A, M>(), why);
         }
         Poll::Ready(outcome)
     }

@@ -18,8 +18,8 @@ use super::responder::{Caller, Evaluation, OtherVersion};
 use super::returns::name;
 use super::watchers::Signal;
 use super::{Fallible, Interface, Invocation, Method, MethodError, Responder, Returns, Value};
-use crate::ask::reply::DecodedAsks;
 use crate::codec;
+use crate::message::ask::reply::DecodedAsks;
 use crate::message::{Codec, Encodable, name_of};
 
 const PARTS: usize = 4;

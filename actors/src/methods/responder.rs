@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use super::returns::{AnswerOf, ErrOf, OkOf, name};
 use super::watchers::{Access, Signal};
 use super::{Interface, Method, Returns};
-use crate::ask::reply::Reply;
 use crate::live::FeedError;
+use crate::message::ask::reply::Reply;
 use crate::wire::Unanswered;
 
 /// The way back from the method `M` to its caller, if that waits for the answer.

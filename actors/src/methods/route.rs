@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Error;
 use crate::address::{ASK_DEADLINE, Address};
-use crate::ask::reply::{Answer, Repeatable, Reply};
 use crate::error::AskError;
 use crate::message::Message;
+use crate::message::ask::reply::{Answer, Repeatable, Reply};
 use crate::system::System;
 
 /// The way to an entity, to a durable actor or through a service, for messages of the type `M`.

@@ -9,9 +9,9 @@ use futures_util::future::BoxFuture;
 
 use super::Error;
 use super::route::Asking;
-use crate::ask::reply::{Reply, ReplyCell};
-use crate::clock::time_out;
 use crate::error::AskError;
+use crate::message::ask::reply::{Reply, ReplyCell};
+use crate::runtime::clock::time_out;
 
 type Sending<'a> = BoxFuture<'a, Result<(), Error>>;
 

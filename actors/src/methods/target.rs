@@ -16,10 +16,10 @@ use super::receiver::{Deadline, Receiver};
 use super::route::{EntityPath, Route};
 use super::{Interface, IntoKey, Invocation, Keyed, Remote};
 use crate::address::Address;
+use crate::address::slot::Slot;
 use crate::codec::pass;
-use crate::exit::Exit;
+use crate::error::exit::Exit;
 use crate::simple::{Actor, Context};
-use crate::slot::Slot;
 use crate::wire;
 
 /// The receiver of a handle's calls: an address, an entity or a service. A handle wraps one.

@@ -8,12 +8,12 @@ use tokio::time::{MissedTickBehavior, interval_at, sleep_until};
 use super::responder::Caller;
 use super::returns::name;
 use super::{Call, Error, Interface, Invocation, Method, Responder, Target};
-use crate::clock::after;
-use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::AskError;
-use crate::hooks;
+use crate::error::dead_letter::{DeadLetter, DeadLetterReason};
+use crate::lifecycle::hooks;
+use crate::lifecycle::timer::{PERIOD_MIN, Schedule, Timer};
+use crate::runtime::clock::after;
 use crate::system::System;
-use crate::timer::{PERIOD_MIN, Schedule, Timer};
 
 /// An interface whose calls have [`Call::after`] and [`Call::every`]. An entity that takes its context is
 /// none, because only the timers of that context move with it. A durable actor has reminders instead.

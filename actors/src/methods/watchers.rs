@@ -14,8 +14,8 @@ use std::task::{Context, Poll, Wake};
 use parking_lot::Mutex;
 use umbel_supervision::__private::contained;
 
-use crate::ask::reply::Reply;
 use crate::live::{FeedError, Origin};
+use crate::message::ask::reply::Reply;
 use crate::simple::ActorResult;
 
 /// The signals that an actor, or a worker of entities, keeps. A *subject* is the identity of an entity, or 0.

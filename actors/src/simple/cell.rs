@@ -18,9 +18,9 @@ use umbel_supervision::__private::{SHUTDOWN, chain};
 
 use super::ActorResult;
 use super::running::{Abnormal, Outcome};
+use crate::address::slot::Incarnation;
 use crate::lifecycle::{AnyIncarnation, Event, Request};
 use crate::message::Message;
-use crate::slot::Incarnation;
 
 /// An incarnation that has started, and its loop.
 pub(super) type Started = (Arc<dyn AnyIncarnation>, BoxFuture<'static, Outcome>);
@@ -98,7 +98,7 @@ impl<M: Message> ractor::Actor for Cell<M> {
             let is_dismissed = incarnation.lifecycle().state().has(Event::Dismissed);
             myself.stop(is_dismissed.then(|| SHUTDOWN.to_owned()));
         };
-        let _ = task.send(crate::task::spawn(Box::pin(run)));
+        let _ = task.send(crate::runtime::task::spawn(Box::pin(run)));
         Ok(result)
     }
 

@@ -19,8 +19,8 @@ use super::running::{Abnormal, Launch, Running};
 use super::start::{failed_start, start_once};
 use super::{Actor, Context};
 use crate::address::Address;
+use crate::address::slot::{Place, SlotHead, SlotOwner};
 use crate::mailbox::MailboxOptions;
-use crate::slot::{Place, SlotHead, SlotOwner};
 use crate::system::{SpawnError, SpawnOptions, System};
 
 /// The options of a child that its parent restarts. See [`Context::supervise`].
@@ -129,7 +129,7 @@ impl<A: Actor> Context<A> {
         let make = Contained::new(move || make().map(|made| made.map_err(Into::into)));
         let mut child = Box::new(Child::<B, _> { make, restarts, system, mailbox, cell, owner });
         let first = child.start().await.map_err(failed_start)?;
-        crate::task::spawn(Box::pin(child.run(first)));
+        crate::runtime::task::spawn(Box::pin(child.run(first)));
         Ok(address)
     }
 

@@ -9,15 +9,15 @@ use super::Actor;
 use super::inbox::Inbox;
 use super::pipe::pipe;
 use super::stream::feed;
+use crate::address::slot::{Incarnation, Slot, SlotHead};
 use crate::address::{Address, AddressKey};
 use crate::error::TellError;
-use crate::exit::Exit;
+use crate::error::exit::Exit;
+use crate::lifecycle::timer::{Schedule, Timer};
 use crate::lifecycle::{AnyIncarnation, Request, TaskGuard, Work};
 use crate::mailbox::envelope::Admission;
 use crate::message::Message;
-use crate::slot::{Incarnation, Slot, SlotHead};
 use crate::system::System;
-use crate::timer::{Schedule, Timer};
 
 /// An actor's access to itself and its system, in its hooks.
 ///

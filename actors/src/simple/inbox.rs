@@ -11,14 +11,14 @@ use tokio::time::{Sleep, sleep_until};
 
 use super::pipe::WorkWait;
 use super::stash::Stash;
-use crate::clock::after;
+use crate::address::slot::{Incarnation, Turn};
 use crate::error::TellError;
 use crate::lifecycle::Work;
 use crate::mailbox::backlog::Refill;
 use crate::mailbox::coop_budget::Pace;
 use crate::mailbox::envelope::Envelope;
 use crate::message::Message;
-use crate::slot::{Incarnation, Turn};
+use crate::runtime::clock::after;
 
 /// The reader of a mailbox, which decides on the next message. Dropping it gives back all messages
 /// that the actor has not handled.

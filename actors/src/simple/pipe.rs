@@ -6,10 +6,10 @@ use std::task::{Context, Poll};
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
+use crate::address::slot::{Incarnation, Position};
 use crate::lifecycle::{AnyIncarnation, Lifecycle, Work, WorkGuard};
 use crate::mailbox::envelope::Admission;
 use crate::message::Message;
-use crate::slot::{Incarnation, Position};
 
 /// The wait of a drain for piped work. Only a shutdown and a move wait, because they have a deadline.
 #[derive(Default)]

@@ -12,7 +12,7 @@ use umbel_supervision::{Backoff, Intensity, Restart};
 
 use super::{Actor, ActorResult, Context, RestartPolicy};
 use crate::address::Address;
-use crate::slot::Slot;
+use crate::address::slot::Slot;
 
 /// An actor that passes each message to the next idle one of its workers.
 ///

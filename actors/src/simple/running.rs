@@ -13,15 +13,15 @@ use umbel_supervision::__private::chain;
 use umbel_supervision::__private::contained::{self, Contained};
 
 use super::{Actor, ActorResult, Context};
-use crate::exit::Exit;
-use crate::hooks::{HookContext, HookScope};
+use crate::address::slot::{IncarnationGuard, Reader, SlotHead, SlotOwner};
+use crate::error::exit::Exit;
+use crate::lifecycle::hooks::{HookContext, HookScope};
 use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
 use crate::methods::watchers::{Access, Registration, Watchers};
-use crate::owned::LEASE_LOST;
-use crate::slot::{IncarnationGuard, Reader, SlotHead, SlotOwner};
 use crate::system::System;
+use crate::wire::owned::LEASE_LOST;
 
 /// Time that [`Actor::failed`] may take. It delays the restart.
 const FAILED_WITHIN: Duration = Duration::from_secs(4);

@@ -12,7 +12,7 @@ use umbel_supervision::ChildSpec;
 use super::running::{Launch, Running};
 use super::{Actor, cell};
 use crate::address::Address;
-use crate::slot::{Place, Slot, SlotOwner};
+use crate::address::slot::{Place, Slot, SlotOwner};
 use crate::system::{ChildOptions, SpawnError, SpawnOptions, System};
 
 impl System {
@@ -121,7 +121,7 @@ pub(super) fn start_once<A: Actor>(
     let address = Address::local(Arc::clone(&launch.owner));
     Running::new(launch).start(ready(Ok(actor))).map(|started| {
         let run = started.map_err(failed_start)?.run().map(contained::discard);
-        crate::task::spawn(Box::pin(run));
+        crate::runtime::task::spawn(Box::pin(run));
         Ok(address)
     })
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::clock::after;
+use crate::address::slot::{Incarnation, Position};
 use crate::error::TellError;
 use crate::mailbox::caller::Caller;
 use crate::mailbox::envelope::{Envelope, Meta};
 use crate::message::Message;
-use crate::slot::{Incarnation, Position};
+use crate::runtime::clock::after;
 
 /// Stashed messages, the oldest first. As in a mailbox, a request is skipped if its caller has left.
 pub(super) struct Stash<M> {

@@ -8,10 +8,10 @@ use std::task::Poll;
 use futures_util::Stream;
 use tokio::sync::Semaphore;
 
+use crate::address::slot::Incarnation;
 use crate::mailbox::envelope::{Admission, Charge, Credit};
 use crate::message::{Message, name_of};
-use crate::slot::Incarnation;
-use crate::time_slice::TimeSlice;
+use crate::runtime::time_slice::TimeSlice;
 
 /// Maximum number of items of one stream that wait in a mailbox.
 const AHEAD_MAX: u64 = 16;

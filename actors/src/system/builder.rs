@@ -11,12 +11,12 @@ use tokio::sync::watch;
 
 use super::root::{EndEvents, Root};
 use super::{Inner, MAILBOX_CAPACITY, System};
-use crate::audit::{Audit, Auditor};
-use crate::buggify::{Buggify, Points};
-use crate::clock::{Clock, WallClock};
-use crate::deadlock::Detector;
+use crate::message::trace::Traces;
+use crate::runtime::clock::{Clock, WallClock};
+use crate::testing::audit::{Audit, Auditor};
+use crate::testing::buggify::{Buggify, Points};
 use crate::topic::TopicTable;
-use crate::trace::Traces;
+use crate::wire::deadlock::Detector;
 
 /// Options for a [`System`].
 #[must_use = "a builder does nothing until `start`"]

@@ -13,8 +13,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{ShutdownReport, System};
 use crate::lifecycle::Grace;
-use crate::signal::{Signal, Signals};
-use crate::stages::{Deadline, Stage, Staged};
+use crate::system::signal::{Signal, Signals};
+use crate::system::stages::{Deadline, Stage, Staged};
 
 /// The time after the deadline in which a part can still report what it has cut off.
 const REPORT_TAKES: Duration = Duration::from_millis(200);

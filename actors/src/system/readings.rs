@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use umbel_supervision::SupervisorRef;
 
 use super::System;
-use crate::inspect::{Census, TopicReading, View};
+use crate::system::inspect::{Census, TopicReading, View};
 
 #[doc(hidden)]
 impl System {

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::signal::Signal;
-use crate::slot::SlotHead;
+use crate::address::slot::SlotHead;
+use crate::system::signal::Signal;
 
 /// Maximum number of failed actors that a report names, and of killed children of actors.
 const NAMES_MAX: usize = 1_000;

@@ -18,10 +18,10 @@ use umbel_supervision::SupervisorRef;
 
 use super::turns::{Pace, turns};
 use super::{Ending, Losses, ShutdownReport, SpawnError, System};
-use crate::clock::after;
-use crate::hooks;
+use crate::address::slot::{AnySlot, Place, SlotHead, while_draining};
+use crate::lifecycle::hooks;
 use crate::lifecycle::{Grace, Phase, Request};
-use crate::slot::{AnySlot, Place, SlotHead, while_draining};
+use crate::runtime::clock::after;
 
 /// The least time that an actor without a supervisor has to stop during a shutdown, from the last message
 /// that it has taken: OTP's default for a worker.

@@ -13,10 +13,10 @@ use umbel_supervision::ChildSpec;
 
 use super::{ChildOptions, SpawnError, SpawnOptions, System};
 use crate::address::Address;
+use crate::address::slot::{AnySlot, Place, Slot, SlotOwner};
 use crate::lifecycle::{AnyIncarnation, Phase, Request};
 use crate::managed::Managed;
 use crate::message::Message;
-use crate::slot::{AnySlot, Place, Slot, SlotOwner};
 
 /// An actor of ractor's trait, whose messages derive [`Message`].
 #[diagnostic::on_unimplemented(

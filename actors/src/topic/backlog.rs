@@ -10,7 +10,7 @@ use umbel_supervision::__private::contained;
 
 use super::fanout::{Fanout, Mode, Post, STEP_SUBSCRIBERS_MAX, requeue};
 use super::{Shared, Topic};
-use crate::current::published_trace;
+use crate::lifecycle::current::published_trace;
 use crate::mailbox::envelope::Charge;
 
 /// Maximum number of posts that a subscriber gets in a row.

@@ -16,9 +16,9 @@ use super::patience::TICK;
 use super::queue::{Pushed, Queue};
 use super::subscribers::{Forward, Forwarded, Mapped, Receiver, Subscriber};
 use super::{Delivered, Shared};
-use crate::current::published;
+use crate::lifecycle::current::published;
 use crate::mailbox::envelope::Charge;
-use crate::trace::TraceContext;
+use crate::message::trace::TraceContext;
 
 /// Maximum number of subscribers in a step. Each one that is woken runs before any task that is
 /// woken later.

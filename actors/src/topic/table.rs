@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::{Shared, Subscribers, Topic, TopicTypeError};
-use crate::inspect::TopicReading;
+use crate::system::inspect::TopicReading;
 
 /// The number of named topics that a system keeps without a user. A program with a fixed set of
 /// topics thus keeps their counters and types, also if it opens a topic for each publication.

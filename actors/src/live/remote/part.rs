@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::AnyItem;
-use crate::ask::reply::Reply;
 use crate::codec::{self, DecodeError, EncodeError, Limits};
 use crate::live::error::FeedError;
+use crate::message::ask::reply::Reply;
 use crate::wire::ActorPath;
 
 /// The version of the format. It takes the place of a message's fingerprint.

@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 
 use super::NO_LINK;
 use super::part::{self, Part, Parts, VERSION};
-use crate::ask::reply::Answer;
 use crate::codec::{self, EncodeError, Limits};
-use crate::exit::Exit;
+use crate::error::exit::Exit;
+use crate::lifecycle::watch::Watch;
 use crate::live::error::FeedError;
-use crate::trace::TraceContext;
-use crate::watch::Watch;
+use crate::message::ask::reply::Answer;
+use crate::message::trace::TraceContext;
 use crate::wire::{self, ActorPath, Charge, Deliver, Link, Route, RouteError, Unanswered};
 
 /// Maximum time for which a message with a receipt may be in transfer.

@@ -13,9 +13,9 @@ use umbel_supervision::__private::contained::{self, Contained};
 use super::part::{self, BATCH_ITEMS_MAX, Part, Parts};
 use super::port::{self, Exported, Inbox, Peer, Port};
 use super::{AnyItem, AnyItems};
-use crate::ask::reply::Answer;
 use crate::codec::{self, EncodeError, Limits};
 use crate::live::error::FeedError;
+use crate::message::ask::reply::Answer;
 use crate::wire::{self, ActorPath, Deliver, Imported, Link};
 
 /// The time after which a stream is dropped if no reader has claimed it.
@@ -66,7 +66,7 @@ pub(super) fn start(take: &mut dyn FnMut() -> AnyItems) -> Result<ActorPath, Str
             link.unless_lost(&mut Box::pin(pump.serve(items, &reader, &link))).await;
         }
     };
-    crate::task::spawn_on(&link.runtime, Box::pin(task));
+    crate::runtime::task::spawn_on(&link.runtime, Box::pin(task));
     Ok(path)
 }
 

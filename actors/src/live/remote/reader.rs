@@ -61,7 +61,7 @@ pub(super) fn start(pump: Peer, decode: Decode) -> Result<AnyItems, &'static str
     });
     let exported = Exported::new(&link, shared.clone())?;
     let task = Task(shared.clone());
-    crate::task::spawn_on(&link.runtime, Box::pin(task.run(pump, exported)));
+    crate::runtime::task::spawn_on(&link.runtime, Box::pin(task.run(pump, exported)));
     Ok(Box::pin(Reader { batch: Batch::new(), shared }))
 }
 

@@ -12,12 +12,12 @@ use super::latest::Latest;
 use super::permits::{Permit, Permits};
 use super::source::{Host, Source};
 use crate::address::{ASK_DEADLINE, AddressKey};
-use crate::ask::reply::Answer;
-use crate::clock::after;
 use crate::error::AskError;
 use crate::live::error::{FeedError, stopped};
+use crate::message::ask::reply::Answer;
 use crate::methods::encoding::OTHER_KIND;
 use crate::methods::{DurableError, Error};
+use crate::runtime::clock::after;
 use crate::system::System;
 
 /// The default deadline of an evaluation. It is long, because a repetition would lose its place in the mailbox.

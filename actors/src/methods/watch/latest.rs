@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::ask::reply::Repeatable;
-use crate::clock::after;
 use crate::live::FeedError;
+use crate::message::ask::reply::Repeatable;
+use crate::runtime::clock::after;
 
 /// Time for which equal answers wake no reader. After it, the readers must show that they still wait.
 const DEMAND_LASTS: Duration = Duration::from_secs(1);

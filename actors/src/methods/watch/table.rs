@@ -13,8 +13,8 @@ use super::latest::Latest;
 use super::permits::Permits;
 use super::source::{Host, Source};
 use crate::live::error::{FeedError, stopped};
+use crate::runtime::task;
 use crate::system::System;
-use crate::task;
 
 /// The running watches of one system.
 #[derive(Default)]

@@ -87,6 +87,16 @@ fn the_layers_of_ownership_form_no_circle() {
 }
 
 #[test]
+fn the_lowest_folders_of_the_core_import_no_other_folder() {
+    let imports = imports(&Modules::read(|folder| folder == "actors"));
+    for folder in ["umbel_actors::runtime", "umbel_actors::error"] {
+        assert!(imports["umbel_actors::system"].contains(folder));
+        let own = imports[folder].iter().filter(|it| crate_of(it) == "umbel_actors");
+        none(&own.map(|it| format!("{folder} imports {it}")).collect::<Vec<_>>());
+    }
+}
+
+#[test]
 fn a_circle_is_found_but_not_through_documentation_or_tests() {
     let found = |c: &str| {
         let text = format!(

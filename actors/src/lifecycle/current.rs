@@ -1,0 +1,75 @@
+//! The one context that says whose code is running on this thread.
+//!
+//! `tell`, `Feed::new` and the routes of links have no parameter for their caller. So each host owns a
+//! [`Current`], and enters it for each poll, which only stores a pointer.
+
+use std::sync::Arc;
+
+use crate::lifecycle::AnyIncarnation;
+use crate::lifecycle::hooks::HookContext;
+use crate::lifecycle::origin::Origin;
+use crate::message::trace::{TraceContext, Traces};
+use crate::methods::watchers::Watchers;
+
+/// The owner of the running code. The innermost context applies.
+#[derive(Clone)]
+pub(crate) enum Current {
+    /// A hook of an actor.
+    Hook(HookContext),
+    /// A turn of an entity, on its worker's task or on its own.
+    Entity { id: u64, worker: Arc<HookContext>, watchers: Arc<Watchers> },
+    /// A task that ends with an incarnation, such as piped work.
+    Task(Arc<dyn AnyIncarnation>),
+    /// A send that was held back, which keeps its place among the messages of this sender.
+    HeldBack(Origin),
+    /// The delivery of a traced event from another node, by the code of `outer`.
+    Publication { trace: TraceContext, outer: Option<Box<Self>> },
+}
+
+scoped_tls::scoped_thread_local!(static CURRENT: Current);
+
+impl Current {
+    /// Runs `code` in this context.
+    #[inline]
+    pub(crate) fn enter<R>(&self, code: impl FnOnce() -> R) -> R {
+        CURRENT.set(self, code)
+    }
+
+    /// Passes the owner of the running code to `read`. During a publication, that is its `outer`.
+    #[inline]
+    pub(crate) fn with<R>(read: impl FnOnce(&Self) -> Option<R>) -> Option<R> {
+        with_innermost(|current| {
+            let owner = match current {
+                Self::Publication { outer, .. } => outer.as_deref()?,
+                owner => owner,
+            };
+            read(owner)
+        })
+    }
+}
+
+/// Runs `hand_out`, and gives the messages that it sends a trace.
+///
+/// For an event from another node that is handed to the subscribers of this node.
+pub fn published<R>(trace: TraceContext, hand_out: impl FnOnce() -> R) -> R {
+    let outer = Current::with(|owner| Some(Box::new(owner.clone())));
+    Current::Publication { trace, outer }.enter(hand_out)
+}
+
+/// Returns the trace that [`published`] has set.
+pub(crate) fn published_trace() -> Option<TraceContext> {
+    with_innermost(|current| match current {
+        Current::Publication { trace, .. } => Some(trace.clone()),
+        _ => None,
+    })
+}
+
+/// Returns the trace that a message sent on this thread now continues.
+pub fn current_trace(traces: &dyn Traces) -> Option<TraceContext> {
+    published_trace().or_else(|| traces.current())
+}
+
+#[inline]
+fn with_innermost<R>(read: impl FnOnce(&Current) -> Option<R>) -> Option<R> {
+    if CURRENT.is_set() { CURRENT.with(read) } else { None }
+}
