@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::future::pending;
+use std::sync::Mutex;
 
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, oneshot};
@@ -15,6 +16,8 @@ use super::site::{MINUTE, Network, SECOND, read};
 thread_local! {
     /// Whether the feed of the last dropped export has looked complete.
     static IS_COMPLETE: Cell<Option<bool>> = const { Cell::new(None) };
+    /// The feed that an actor has handed out, other than in an answer.
+    static HANDED_OUT: Cell<Option<Rows>> = const { Cell::new(None) };
 }
 
 type Rows = Feed<u8>;
@@ -153,5 +156,42 @@ async fn the_first_feed_of_an_actor_waits_for_a_poll_that_began_before_it() {
         assert_eq!(feed.recv().now_or_never(), None);
         drop(blocker);
         assert_eq!(read(feed).await.1, end);
+    }
+}
+
+#[derive(Default)]
+struct Report {
+    senders: Mutex<Vec<mpsc::Sender<u8>>>,
+}
+
+#[umbel::actor(entity(key = u8))]
+impl Report {
+    pub async fn hand_out(&self, keeps_sender: bool, panics: bool) -> u8 {
+        let (sender, items) = mpsc::channel(1);
+        sender.try_send(7).unwrap();
+        HANDED_OUT.set(Some(rows(items)));
+        if keeps_sender {
+            self.senders.lock().unwrap().push(sender.clone());
+        }
+        tokio::task::yield_now().await;
+        assert!(!panics, "on purpose");
+        0
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_of_a_watched_method_interrupts_only_the_feeds_that_it_has_created() {
+    let node = Network::memory().node("holder", None).await;
+    let owned = Ownership::start(&node).await.unwrap();
+    let reports = owned.entities_with::<Report>("reports", EntityOptions::new()).await.unwrap();
+    let actor = ReportRef::start(node.system(), Report::default()).await.unwrap();
+    for report in [actor, ReportRef::entity(&reports, 1)] {
+        report.hand_out(false, false).watch().recv().await.unwrap();
+        let earlier = HANDED_OUT.take().unwrap();
+        for keeps_sender in [false, true] {
+            report.hand_out(keeps_sender, true).watch().recv().await.unwrap_err();
+            assert_eq!(read(HANDED_OUT.take().unwrap()).await, (vec![7], "interrupted"));
+        }
+        assert_eq!(read(earlier).await, (vec![7], "complete"));
     }
 }
