@@ -26,7 +26,7 @@ fn rows(mut items: mpsc::Receiver<u8>) -> Rows {
     Feed::new(stream::poll_fn(move |cx| items.poll_recv(cx)))
 }
 
-/// A sender that reads its feed as soon as it is dropped, as a reader on another thread may.
+/// A sender that reads its feed on another thread as soon as it is dropped.
 struct Export {
     sender: Option<mpsc::Sender<u8>>,
     rows: Rows,
@@ -42,7 +42,10 @@ impl Export {
 impl Drop for Export {
     fn drop(&mut self) {
         self.sender.take();
-        IS_COMPLETE.set(Some(self.rows.recv().now_or_never() == Some(Ok(None))));
+        let rows = &mut self.rows;
+        let read = move || rows.recv().now_or_never();
+        let end = std::thread::scope(|scope| scope.spawn(read).join().unwrap());
+        IS_COMPLETE.set(Some(end == Some(Ok(None))));
     }
 }
 
@@ -177,6 +180,10 @@ impl Report {
         assert!(!panics, "on purpose");
         0
     }
+
+    pub fn read_own(&self) -> bool {
+        completes_at_once()
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -193,5 +200,54 @@ async fn a_panic_of_a_watched_method_interrupts_only_the_feeds_that_it_has_creat
             assert_eq!(read(HANDED_OUT.take().unwrap()).await, (vec![7], "interrupted"));
         }
         assert_eq!(read(earlier).await, (vec![7], "complete"));
+    }
+}
+
+/// Returns whether a new feed completes within the running poll, as a reader that blocks its thread needs.
+fn completes_at_once() -> bool {
+    let items = mpsc::channel(1).1;
+    rows(items).recv().now_or_never() == Some(Ok(None))
+}
+
+#[derive(Message)]
+enum ReadOwn {
+    InHandler(Reply<bool>),
+    InPipedWork(Reply<bool>),
+}
+
+struct OwnReader;
+
+impl umbel::Actor for OwnReader {
+    type Message = ReadOwn;
+
+    async fn handle(&mut self, message: ReadOwn, context: &mut Context<Self>) -> ActorResult {
+        match message {
+            ReadOwn::InHandler(reply) => {
+                reply.send(completes_at_once());
+            }
+            ReadOwn::InPipedWork(reply) => {
+                let work = async move {
+                    reply.send(completes_at_once());
+                    pending::<ReadOwn>().await
+                };
+                context.pipe_in_background(work, |message| message);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_does_not_wait_for_the_poll_that_reads_it() {
+    let node = Network::memory().node("holder", None).await;
+    let owned = Ownership::start(&node).await.unwrap();
+    let reports = owned.entities_with::<Report>("reports", EntityOptions::new()).await.unwrap();
+    let entity = ReportRef::entity(&reports, 1);
+    let actor = node.system().start(OwnReader).await.unwrap();
+    // The poll that creates the first feed is recorded in another way than later ones.
+    for _ in 0..2 {
+        assert!(actor.ask(ReadOwn::InHandler).await.unwrap());
+        assert!(actor.ask(ReadOwn::InPipedWork).await.unwrap());
+        assert!(entity.read_own().within(MINUTE).await.unwrap());
     }
 }
