@@ -1,6 +1,7 @@
 //! Tests that running nodes reload their certificates.
 
 use std::fs;
+use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -130,6 +131,32 @@ fn a_revocation_list_added_to_the_configuration_is_used_after_a_hangup() {
         node.signal(Signal::TERM);
         assert_eq!(node.wait().code(), Some(0));
     }
+}
+
+#[test]
+fn a_node_that_is_stopped_finishes_a_running_reread() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    certs(directory, &["new-ca", "--cluster", "shop", "--dir", "."]);
+    issue(directory, "a");
+    let config =
+        format!("listen = '127.0.0.1:0'\nobserve.listen = '127.0.0.1:0'\n{}", section("a"));
+    let mut a = Running::start(node(&file(directory, "a.toml", config)));
+    let probes = event(&mut a, "\"probes\"")["address"].as_str().unwrap().to_owned();
+    let path = directory.join("a.pem");
+    let certificate = fs::read(&path).unwrap();
+    fs::remove_file(&path).unwrap();
+    assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
+
+    a.signal(Signal::HUP);
+    // This waits until the node has opened the other end.
+    let mut pipe = fs::File::create(&path).unwrap();
+    a.signal(Signal::TERM);
+    until_text(&["leaving"], || http(&probes, "GET /readyz", (&[], "")));
+    pipe.write_all(&certificate).unwrap();
+    drop(pipe);
+    assert_eq!(event(&mut a, "\"certificates\"")["changed"], false);
+    assert_eq!(a.wait().code(), Some(0));
 }
 
 #[test]
