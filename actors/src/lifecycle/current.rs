@@ -9,7 +9,7 @@ use crate::lifecycle::AnyIncarnation;
 use crate::lifecycle::hooks::HookContext;
 use crate::lifecycle::origin::Origin;
 use crate::message::trace::{TraceContext, Traces};
-use crate::methods::watchers::Watchers;
+use crate::methods::watchers::{Registration, Watchers};
 
 /// The owner of the running code. The innermost context applies.
 #[derive(Clone)]
@@ -24,6 +24,8 @@ pub(crate) enum Current {
     HeldBack(Origin),
     /// The delivery of a traced event from another node, by the code of `outer`.
     Publication { trace: TraceContext, outer: Option<Box<Self>> },
+    /// A watched method of `outer`, which survives its panic.
+    Evaluation { registration: Arc<Registration>, outer: Option<Box<Self>> },
 }
 
 scoped_tls::scoped_thread_local!(static CURRENT: Current);
@@ -35,15 +37,30 @@ impl Current {
         CURRENT.set(self, code)
     }
 
-    /// Passes the owner of the running code to `read`. During a publication, that is its `outer`.
+    /// Passes the owner of the running code to `read`. During a publication or an evaluation, that is its `outer`.
     #[inline]
     pub(crate) fn with<R>(read: impl FnOnce(&Self) -> Option<R>) -> Option<R> {
         with_innermost(|current| {
             let owner = match current {
-                Self::Publication { outer, .. } => outer.as_deref()?,
+                Self::Publication { outer, .. } | Self::Evaluation { outer, .. } => {
+                    outer.as_deref()?
+                }
                 owner => owner,
             };
             read(owner)
+        })
+    }
+
+    /// Returns a copy of the running code's owner, for a context within it.
+    pub(crate) fn outer() -> Option<Box<Self>> {
+        Self::with(|owner| Some(Box::new(owner.clone())))
+    }
+
+    /// Returns the registration of the watched method that is running.
+    pub(crate) fn evaluation() -> Option<Arc<Registration>> {
+        with_innermost(|current| match current {
+            Self::Evaluation { registration, .. } => Some(registration.clone()),
+            _ => None,
         })
     }
 }
@@ -52,8 +69,7 @@ impl Current {
 ///
 /// For an event from another node that is handed to the subscribers of this node.
 pub fn published<R>(trace: TraceContext, hand_out: impl FnOnce() -> R) -> R {
-    let outer = Current::with(|owner| Some(Box::new(owner.clone())));
-    Current::Publication { trace, outer }.enter(hand_out)
+    Current::Publication { trace, outer: Current::outer() }.enter(hand_out)
 }
 
 /// Returns the trace that [`published`] has set.

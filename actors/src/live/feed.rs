@@ -42,7 +42,8 @@ impl<T: Send + 'static> Feed<T> {
     /// Creates a feed of a stream's items. A panic of the stream ends it with [`FeedError::Failed`].
     ///
     /// A feed that an actor or an entity creates belongs to that incarnation. If it stops, fails or moves first, the
-    /// reader gets the items that are ready, and then [`FeedError::Interrupted`].
+    /// reader gets the items that are ready, and then [`FeedError::Interrupted`]. This includes the feeds of its start
+    /// hook and of its piped work. A watched method that panics interrupts only the feeds of that call.
     ///
     /// For items from another task or actor, use [`Feed::channel`], which notices the failure of that sender.
     pub fn new(items: impl Stream<Item = T> + Send + 'static) -> Self {

@@ -15,7 +15,7 @@ use crate::lifecycle::{AnyIncarnation, Phase};
 /// with that incarnation.
 #[derive(Default)]
 pub(crate) struct Origin {
-    /// `None` for an entity.
+    /// `None` for an entity, and for a watched method.
     actor: Option<Weak<dyn AnyIncarnation>>,
     has_ended: AtomicBool,
     ended: Notify,

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, select};
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, Stream, StreamExt};
 use tokio::task::unconstrained;
@@ -12,6 +12,7 @@ use umbel_supervision::__private::contained::{self, Contained};
 
 use super::error::FeedError;
 use super::origin::{OpenFeed, Origin};
+use crate::lifecycle::current::Current;
 
 /// Maximum number of ready items that are read after the end of their actor.
 const ITEMS_AFTER_END_MAX: usize = 1 << 16;
@@ -29,6 +30,8 @@ pub(super) struct Source<T> {
 struct Dependence {
     _open: OpenFeed,
     origin: Arc<Origin>,
+    /// The origin of the watched method that has created the feed.
+    evaluation: Option<Arc<Origin>>,
     /// Resolves to whether the feed is complete.
     outcome: BoxFuture<'static, bool>,
     items_after_end: usize,
@@ -51,7 +54,7 @@ impl<T> Stream for Source<T> {
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { items, left, dependence } = self.get_mut();
         while let Some(stream) = items {
-            let has_ended = dependence.as_ref().is_some_and(|it| it.origin.has_ended());
+            let has_ended = dependence.as_ref().is_some_and(Dependence::has_ended);
             let polled = contained::run(|| match has_ended {
                 // A channel must not seem empty only because the task has used up tokio's budget.
                 true => unconstrained(stream.next()).poll_unpin(cx),
@@ -86,24 +89,47 @@ impl<T> Stream for Source<T> {
 
 impl Dependence {
     fn new(origin: Arc<Origin>) -> Self {
-        let watched = origin.clone();
-        let outcome = Box::pin(async move {
-            watched.ended().await;
-            false
-        });
-        Self { _open: OpenFeed::new(origin.clone()), origin, outcome, items_after_end: 0 }
+        let evaluation = Current::evaluation().map(|it| it.origin());
+        let outcome = match evaluation.clone() {
+            Some(evaluation) => select(interruption(origin.clone()), interruption(evaluation))
+                .map(|_| false)
+                .boxed(),
+            None => interruption(origin.clone()),
+        };
+        Self {
+            _open: OpenFeed::new(origin.clone()),
+            origin,
+            evaluation,
+            outcome,
+            items_after_end: 0,
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.origin.has_ended() || self.evaluation.as_deref().is_some_and(Origin::has_ended)
     }
 
     /// Begins to find out whether the stream has ended by itself.
     fn confirm(&mut self) {
         let origin = self.origin.clone();
-        self.outcome = Box::pin(async move { origin.goes_on().await });
+        let evaluation = self.evaluation.clone();
+        self.outcome = Box::pin(async move {
+            origin.goes_on().await && evaluation.is_none_or(|it| !it.has_ended())
+        });
     }
 
     fn count_late_item(&mut self) -> Result<(), FeedError> {
         self.items_after_end += 1;
         if self.items_after_end > ITEMS_AFTER_END_MAX { Err(ended()) } else { Ok(()) }
     }
+}
+
+/// Returns the outcome of a feed that is open at the end of its origin.
+fn interruption(origin: Arc<Origin>) -> BoxFuture<'static, bool> {
+    Box::pin(async move {
+        origin.ended().await;
+        false
+    })
 }
 
 fn ended() -> FeedError {

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Wake};
 
 use parking_lot::Mutex;
 use umbel_supervision::__private::contained;
 
+use crate::lifecycle::current::Current;
 use crate::live::{FeedError, Origin};
 use crate::message::ask::reply::Reply;
 use crate::simple::ActorResult;
@@ -46,6 +47,7 @@ pub enum Access<'a> {
 pub struct Registration {
     watchers: Weak<Watchers>,
     key: Key,
+    origin: OnceLock<Arc<Origin>>,
 }
 
 /// The subject, and a unique number.
@@ -133,7 +135,8 @@ impl Watchers {
 
     fn keep(self: &Arc<Self>, subject: u64, signal: Signal) -> Arc<Registration> {
         let key = (subject, self.next.fetch_add(1, Ordering::Relaxed));
-        let registration = Arc::new(Registration { watchers: Arc::downgrade(self), key });
+        let registration =
+            Arc::new(Registration { watchers: Arc::downgrade(self), key, origin: OnceLock::new() });
         let caller = signal.caller();
         signal.wake_on_cancel(registration.clone().into());
         self.edit(|it| it.signals.insert(key, signal));
@@ -177,17 +180,25 @@ impl Access<'_> {
 }
 
 impl Registration {
-    /// Polls an evaluation. A panic ends only the watch, because the method cannot have changed the state.
+    /// Polls an evaluation. A panic ends only the watch and the feeds that the method has created, because it
+    /// cannot have changed the state.
     pub fn poll(
-        &self,
+        self: &Arc<Self>,
         turn: Pin<&mut (dyn Future<Output = ActorResult> + '_)>,
         cx: &mut Context<'_>,
     ) -> Poll<ActorResult> {
-        contained::run(|| turn.poll(cx)).unwrap_or_else(|why| {
+        let current = Current::Evaluation { registration: self.clone(), outer: Current::outer() };
+        current.enter(|| contained::run(|| turn.poll(cx))).unwrap_or_else(|why| {
+            self.origin().end();
             tracing::error!(target: "umbel", why, "a watched method has panicked");
             self.fail(format!("the watched method has panicked: {why}"));
             Poll::Ready(Ok(()))
         })
+    }
+
+    /// Returns a second origin for the feeds that the method creates. It ends if the method panics.
+    pub(crate) fn origin(&self) -> Arc<Origin> {
+        self.origin.get_or_init(Arc::default).clone()
     }
 
     /// Ends the watch.
