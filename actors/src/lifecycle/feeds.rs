@@ -52,11 +52,11 @@ impl Lifecycle {
         })
     }
 
-    /// Returns whether a poll is running that the origin does not list.
+    /// Returns the number of running polls that the origin does not list.
     ///
     /// The start of a poll can be `Relaxed`: a reader that has seen it drop a sender also sees its start.
-    pub(crate) fn has_early_poll(&self) -> bool {
-        self.polls.of_hook.load(SeqCst) || self.polls.of_tasks.load(SeqCst) > 0
+    pub(crate) fn early_polls(&self) -> usize {
+        usize::from(self.polls.of_hook.load(SeqCst)) + usize::from(self.polls.of_tasks.load(SeqCst))
     }
 
     pub(crate) fn interrupt_feeds(&self) {
@@ -76,7 +76,7 @@ impl Lifecycle {
     }
 
     #[cold]
-    fn existing_origin(&self) -> Option<Arc<Origin>> {
+    pub(crate) fn existing_origin(&self) -> Option<Arc<Origin>> {
         self.read(|it| it.origin.clone())
     }
 }

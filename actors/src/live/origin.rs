@@ -79,7 +79,7 @@ impl Origin {
         let latest = self.polls.lock().latest;
         loop {
             let returned = self.poll_returned.notified();
-            if self.has_ended() || !self.has_poll_up_to(latest) {
+            if self.has_ended() || !self.must_wait(latest) {
                 break;
             }
             returned.await;
@@ -90,10 +90,26 @@ impl Origin {
         !self.has_ended() && self.actor.as_ref().is_none_or(is_running)
     }
 
-    fn has_poll_up_to(&self, latest: u64) -> bool {
+    /// Returns whether a poll up to `latest` is running. A reader may block its thread, so it never waits for
+    /// its own poll alone.
+    fn must_wait(&self, latest: u64) -> bool {
+        let own = usize::from(self.is_current() && !std::thread::panicking());
         let actor = self.actor.as_ref().and_then(Weak::upgrade);
-        actor.is_some_and(|it| it.lifecycle().has_early_poll())
-            || self.polls.lock().running.first().is_some_and(|oldest| *oldest <= latest)
+        let early = actor.map_or(0, |it| it.lifecycle().early_polls());
+        let polls = self.polls.lock();
+        let has_older = early > 0 || polls.running.first().is_some_and(|oldest| *oldest <= latest);
+        has_older && early + polls.running.len() > own
+    }
+
+    /// Returns whether this is the origin of the running code. Unlike [`Self::current`], it creates none.
+    fn is_current(&self) -> bool {
+        let origin = Current::with(|current| match current {
+            Current::Hook(hook) => hook.incarnation.lifecycle().existing_origin(),
+            Current::Task(owner) => owner.lifecycle().existing_origin(),
+            Current::Entity { id, watchers, .. } => watchers.existing_origin(*id),
+            _ => None,
+        });
+        origin.is_some_and(|it| std::ptr::eq(Arc::as_ptr(&it), self))
     }
 
     /// Records that the host begins a poll, and returns its number.

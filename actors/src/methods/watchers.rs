@@ -128,7 +128,7 @@ impl Watchers {
     }
 
     #[inline]
-    fn existing_origin(&self, subject: u64) -> Option<Arc<Origin>> {
+    pub(crate) fn existing_origin(&self, subject: u64) -> Option<Arc<Origin>> {
         let find = || self.state.lock().origins.get(&subject).cloned();
         self.has_origins.load(Ordering::Acquire).then(find)?
     }
