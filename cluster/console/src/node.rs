@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::future::OptionFuture;
 use serde_json::json;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
 use umbel_cluster::Node;
 use umbel_hosting::__private::{Cause, Process};
 use umbel_hosting::Probes;
@@ -65,14 +67,25 @@ async fn serve(config: &Config, file: &Path, events: Events) -> Result<(), Failu
     let probes = process.probes.clone();
     let certificates =
         renewal.map(|renewal| Certificates { node: &node, config, file, events: &events, renewal });
-    let work = async {
+    let rereading = Mutex::new(());
+    let renewing = OptionFuture::from(certificates.map(|it| it.follow(&rereading)));
+    let mut work = Box::pin(async {
         tokio::select! {
-            Some(Err(why)) = OptionFuture::from(certificates.map(Certificates::follow)) => why,
+            Some(Err(why)) = renewing => why,
             Err(why) = follow(&node, &events, &probes) => why,
             never = probes.follow(&node) => match never {},
         }
-    };
-    let cause = process.run(work).await;
+    });
+    let mut cause = process.run(&mut work).await;
+    if matches!(cause, Cause::Signal(_)) {
+        // A running reread may revoke a peer, so it ends before the leave, unless its volume hangs.
+        tokio::select! {
+            biased;
+            _ = timeout(process.leave_within, rereading.lock()) => {}
+            why = &mut work => cause = Cause::Failed(why),
+        }
+    }
+    drop(work);
     let left = match process.leave(&cause).await {
         Ok(report) if report.is_clean() => Ok(()),
         Ok(report) => Err(Failure::new(

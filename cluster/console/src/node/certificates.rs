@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use serde_json::json;
+use tokio::sync::Mutex;
 use umbel_cluster::Node;
 use umbel_hosting::__private::Renewal;
 
@@ -25,9 +26,12 @@ pub(super) struct Certificates<'a> {
 
 impl Certificates<'_> {
     /// Reads the files whenever they are due. Returns only if the output cannot be written.
-    pub(super) async fn follow(mut self) -> Result<Infallible, Failure> {
+    ///
+    /// Holds `rereading` from the start of each read to its report.
+    pub(super) async fn follow(mut self, rereading: &Mutex<()>) -> Result<Infallible, Failure> {
         loop {
             let asked = self.renewal.due().await;
+            let _rereading = rereading.lock().await;
             self.reread(asked).await?;
         }
     }
