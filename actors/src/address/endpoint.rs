@@ -17,7 +17,7 @@ use crate::wire::deadlock::{self, Receiver};
 use crate::wire::{ActorPath, Imported, Route, RouteError, Waits};
 
 /// The time after which a hook that waits for credit is logged. It may be in a cycle that no
-/// node can see, such as one through a channel or an older node.
+/// node can see, such as one through a channel.
 const LONG_WAIT: Duration = Duration::from_secs(5);
 
 /// An actor with messages of any type.

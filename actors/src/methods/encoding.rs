@@ -35,7 +35,7 @@ const FALLIBLE: u8 = 2;
 /// Added to the kind for the evaluation of a watch. Its last part is a pair of the reply and the signal.
 const WATCHED: u8 = 16;
 
-/// The reason for which a node refuses an unknown kind. Watches recognize older nodes by it.
+/// The reason for which a node refuses an unknown kind. A watch then asks at intervals.
 pub(super) const OTHER_KIND: &str = "the caller expects another kind of answer";
 
 const NOT_WATCHABLE: &str = "this version of the method cannot be watched";

@@ -128,7 +128,7 @@ impl Conduct {
             }
             _ => false,
         };
-        // An older peer does not prove that its lanes work, but TCP notices missing acknowledgements.
+        // TCP may notice missing acknowledgements before the link reports a stalled lane.
         let is_control_sound = link.path.control.is_some_and(|it| it.timeouts == 0);
         let stuck = link.path.data.filter(|it| is_control_sound && it.timeouts >= TIMEOUTS_MIN);
         let expired_at = match link.expired_asks.cmp(&self.link.expired) {

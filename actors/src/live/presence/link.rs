@@ -13,7 +13,7 @@ use super::value::Value;
 
 #[derive(Default)]
 pub(super) struct Link {
-    /// The peer's origin. A node of an earlier release never sends one.
+    /// The peer's origin, once it has arrived.
     pub(super) origin: Option<u64>,
     /// The rooms that the peer uses, with its numbers for them.
     pub(super) wanted: BTreeMap<Arc<str>, u64>,

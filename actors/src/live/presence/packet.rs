@@ -44,7 +44,7 @@ pub(super) struct Update {
 }
 
 impl Packet {
-    /// The name under which packets travel, with the version of their layout. Earlier releases drop them.
+    /// The name under which packets travel, with the version of their layout.
     pub const EXTENSION: &str = "umbel.presence.1";
 
     /// Returns the bytes of the packet.

@@ -247,7 +247,7 @@ impl Table {
         if self.deadlines.back().is_none_or(|(room, _)| *room < newest) {
             self.deadlines.push_back((newest, now + ANSWER_WITHIN));
         }
-        // A node of an earlier release never answers, and must not delay each new room.
+        // A peer that has never answered may be hung, and must not delay each new room.
         let is_silent = |it: &Link| {
             it.origin.is_none() && it.unconfirmed.is_some_and(|at| at + ANSWER_WITHIN <= now)
         };

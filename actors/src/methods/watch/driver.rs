@@ -131,7 +131,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Asks at intervals for a while, because the actor's node is older, or the link takes no more signals.
+    /// Asks at intervals for a while, because the actor's node refuses the signal, or the link takes no more.
     async fn do_without_signal(&mut self) -> Result<(), FeedError> {
         for _ in 0..PLAIN_ASKS {
             let (began, permit) = self.until_due().await?;
