@@ -14,6 +14,7 @@ use umbel::http::axum::{body::to_bytes, response::IntoResponse};
 use umbel::methods::{Classify, Error, ErrorChain, ErrorClass};
 use umbel::services::{CallError, Failure, ServiceHost, ServiceManager, serve};
 use umbel::{AskError, System};
+use umbel_testkit::clock::Paused;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
 enum PayError {
@@ -183,7 +184,8 @@ async fn a_box_keeps_the_answer_of_a_service_and_shows_no_internal_text() {
 
 #[tokio::test(start_paused = true)]
 async fn the_class_decides_whether_a_durable_method_runs_again() {
-    let durables = Durables::start(&System::new("test"), MemoryStore::new()).await.unwrap();
+    let system = System::builder("test").clock(Paused::new()).start();
+    let durables = Durables::start(&system, MemoryStore::new()).await.unwrap();
     let wallets = durables.run::<Wallet>().await.unwrap();
     let has_run_again = async || {
         let repeated = timeout(Duration::from_secs(60), REPEATED.notified()).await;
