@@ -197,7 +197,7 @@ async fn the_class_decides_whether_a_durable_method_runs_again() {
         wallet.fail_once(why.clone()).await.unwrap_err();
         assert!(!has_run_again().await, "without an id: {status}");
         _ = wallet.fail_once(why.clone()).once("id").await;
-        assert_eq!(has_run_again().await, matches!(status, 503 | 504), "with an id: {status}");
+        assert_eq!(has_run_again().await, status == 503, "with an id: {status}");
         wallet.fail_once(why).tell().await.unwrap();
         assert_eq!(has_run_again().await, status != 409, "as a job: {status}");
     }
