@@ -2,6 +2,7 @@
 
 use std::error::Error as StdError;
 use std::io;
+use std::iter::successors;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -169,6 +170,21 @@ async fn an_error_that_is_passed_on_is_internal_unless_it_states_an_unknown_outc
         assert!(Failure::from(why.clone()).is_unexpected());
         assert_response(Failure::from(why.clone()), status).await;
         assert_response(Box::<dyn StdError>::from(why), status).await;
+    }
+}
+
+#[tokio::test]
+async fn a_boxed_error_keeps_its_class_and_its_causes() {
+    for (class, status) in [(ErrorClass::Unknown, 504), (ErrorClass::Internal, 500)] {
+        let plain = || Error::Classified(Unclassified(io()), class);
+        let failure = Failure::from(plain().boxed());
+        assert!(failure.is_unexpected());
+        assert!(failure.message.contains("secret file"), "{failure}");
+        assert_response(failure, status).await;
+        let why = Box::<dyn StdError>::from(plain().boxed());
+        assert!(successors(why.source(), |&it| it.source()).any(|it| it.is::<io::Error>()));
+        assert_response(why, status).await;
+        assert_response(Failure::from(plain().map(ErrorChain::new)), status).await;
     }
 }
 
