@@ -189,10 +189,10 @@ async fn a_boxed_error_keeps_its_class_and_its_causes() {
 }
 
 #[tokio::test]
-async fn a_box_keeps_the_answer_of_a_service_and_shows_no_internal_text() {
+async fn an_error_in_a_box_is_unexpected_for_a_service_and_shows_no_internal_text() {
     let refusal = || CallError::Failed(Failure::new("expired").code("card"));
-    assert_eq!(Failure::from(Box::new(refusal())), Failure::from(refusal()));
-    assert_eq!(Failure::from(Box::new(Error::Failed("expired"))), Failure::new("expired"));
+    assert!(Failure::from(Box::new(refusal())).is_unexpected());
+    assert!(Failure::from(Box::new(Error::Failed("expired"))).is_unexpected());
     assert_response(Box::<dyn StdError>::from(Box::new(refusal())), 500).await;
     assert_response(Error::Failed(Box::new(io())), 500).await;
     assert_response(Error::Failed(Box::<str>::from("expired")), 409).await;
