@@ -35,6 +35,20 @@ fn dead_letters_are_reported_once_by_the_latest_survey() {
 }
 
 #[test]
+fn a_merged_finding_keeps_the_number_of_unlisted_cases_also_without_its_field() {
+    let note = " This node has at least 12 more such cases, not listed.";
+    for unlisted in [Some(12), None] {
+        let kind = row("a", true, (1, 0, 0));
+        let mut attention = rules::durable::of_node(&kind);
+        attention[0].cause.push_str(note);
+        attention[0].unlisted = unlisted;
+        let mut data = Data { attention, durable: vec![kind], ..Data::default() };
+        rules::durable::merge(&mut data);
+        assert_eq!(data.attention[0].cause.matches(note).count(), 1, "{unlisted:?}");
+    }
+}
+
+#[test]
 fn mail_is_late_after_the_time_that_a_node_allows_for_a_turn() {
     let both = |late_ms| vec![row("a", false, (0, late_ms, 0)), row("b", true, (0, late_ms, 0))];
     assert_eq!(status(both(329_999)), [""; 0]);
