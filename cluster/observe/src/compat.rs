@@ -31,6 +31,11 @@ pub(crate) fn blames_database(finding: &Finding) -> bool {
     finding.rule == "no_quorum" && finding.cause.contains("database")
 }
 
+/// Returns the number of unlisted cases of a finding without the field of this name.
+pub(crate) fn unlisted(finding: &Finding) -> Option<u64> {
+    finding.cause.strip_suffix(" more such cases, not listed.")?.rsplit(' ').next()?.parse().ok()
+}
+
 /// Returns the kind, if this is the name of the row for its mail in a database that it does not use.
 pub(crate) fn misplaced_kind(name: &str) -> Option<&str> {
     name.strip_suffix(" (other database)")

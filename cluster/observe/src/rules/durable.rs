@@ -55,7 +55,7 @@ pub(crate) fn merge(data: &mut Data) {
             ("projection_stalled", Some(kind)) => projection_stalled(kind)?,
             _ => return Some(finding),
         };
-        current.note_unlisted(finding.unlisted.unwrap_or(0));
+        current.note_unlisted(finding.unlisted.or_else(|| compat::unlisted(&finding)).unwrap_or(0));
         Some(Finding { since: finding.since, nodes: finding.nodes, ..current })
     }));
 }
