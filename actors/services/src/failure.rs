@@ -27,7 +27,7 @@ use crate::error::CallError;
 /// these with [`Failure::new`], or add a [code](Failure::code). The `?` operator also turns a
 /// [`CallError`] of another service into an answer: that call was already retried, and counts for
 /// the other service's breaker. The same holds for the error of a handle, unless it is an `Error::Ask`,
-/// an `Error::Durable` or an `Error::Classified`. A `Box` around these errors makes no difference.
+/// an `Error::Durable` or an `Error::Classified`. In a `Box`, each of these errors is unexpected.
 ///
 /// ```
 /// use umbel::services::Failure;

@@ -34,17 +34,18 @@ const INTERNAL_TYPES: &[&str] = &[
 /// Returns the class of a method's error of the type `E`.
 #[must_use]
 pub fn class_of<E>() -> ErrorClass {
-    match INTERNAL_TYPES.iter().any(|path| unboxed::<E>().starts_with(path)) {
+    let name = type_name::<E>().trim_start_matches("alloc::boxed::Box<");
+    match INTERNAL_TYPES.iter().any(|path| name.starts_with(path)) {
         true => ErrorClass::Internal,
         false => ErrorClass::Refused,
     }
 }
 
-/// Returns whether `E` is a `T` or a box of one, with any generic arguments.
+/// Returns whether `E` is a `T`, with any generic arguments.
 #[must_use]
 pub fn is<E, T>() -> bool {
-    let path = |name: &'static str| name.split(['<', '>']).next();
-    path(unboxed::<E>()) == path(type_name::<T>())
+    let path = |name: &'static str| name.split('<').next();
+    path(type_name::<E>()) == path(type_name::<T>())
 }
 
 /// Returns whether the error of a handle is an `Ask` or a `Durable`. Only those have the text of their source.
@@ -53,8 +54,4 @@ pub fn is_unanswered(why: &dyn Error) -> bool {
     why.source().is_some_and(|it| {
         (it.is::<AskError>() || it.is::<DurableError>()) && it.to_string() == why.to_string()
     })
-}
-
-fn unboxed<E>() -> &'static str {
-    type_name::<E>().trim_start_matches("alloc::boxed::Box<")
 }
