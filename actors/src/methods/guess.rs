@@ -55,3 +55,14 @@ pub fn is_unanswered(why: &dyn Error) -> bool {
         (it.is::<AskError>() || it.is::<DurableError>()) && it.to_string() == why.to_string()
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_errors_of_the_codec_and_of_the_storage_are_internal() {
+        assert_eq!(class_of::<umbel_codec::DecodeError>(), ErrorClass::Internal);
+        assert_eq!(class_of::<umbel_storage::StorageError>(), ErrorClass::Internal);
+    }
+}
