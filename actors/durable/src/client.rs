@@ -154,6 +154,7 @@ impl Client {
             let (why, repeats) = match outcome {
                 Outcome::Answered(answer) => return Ok(answer),
                 Outcome::Later(why) | Outcome::Full(why) => (Unavailable(why), true),
+                Outcome::Inconclusive(why) => (Unknown(why), false),
                 Outcome::Failed(why) => {
                     let repeats =
                         request.once.is_some() && matches!(why, Unavailable(_) | Unknown(_));

@@ -101,6 +101,9 @@ impl Serialize for Outcome {
                 serializer.serialize_newtype_variant("Outcome", 1, "Later", why)
             }
             Self::Failed(why) => serializer.serialize_newtype_variant("Outcome", 2, "Failed", why),
+            Self::Inconclusive(why) => {
+                serializer.serialize_newtype_variant("Outcome", 4, "Inconclusive", why)
+            }
         }
     }
 }

@@ -96,6 +96,10 @@ pub enum Outcome {
     Failed(DurableError),
     /// The holder has no room. The request may be sent again, but a tell must not bypass the holder.
     Full(String),
+    /// The turn is undone, and its method states that its other effects are unknown. The request is not sent again.
+    ///
+    /// Release 0.1.1 cannot decode this, and so also takes the outcome for unknown.
+    Inconclusive(String),
 }
 
 impl Request {

@@ -26,8 +26,8 @@ pub enum ErrorClass {
 /// [`Classified`](super::Error::Classified). For a durable actor, any other class fails the turn, and the
 /// caller gets the [`DurableError`](super::DurableError) of that class.
 ///
-/// A class can make the method run again. A service repeats it after `NotExecuted`, and a durable call with
-/// an id also after `Unknown`.
+/// A class can make the method run again. A service and a durable call with an id repeat it after
+/// `NotExecuted`. A stored message is tried again after any error but a refusal.
 ///
 /// ```
 /// use umbel::methods::{Classify, ErrorClass};

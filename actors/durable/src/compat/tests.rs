@@ -101,6 +101,7 @@ fn a_full_holder_is_encoded_as_later_and_other_outcomes_as_they_are() {
         Outcome::Answered("7".into()),
         Outcome::Later("the actor moves".into()),
         Outcome::Failed(DurableError::Unknown("no answer".into())),
+        Outcome::Inconclusive("the bank is silent".into()),
     ] {
         assert_eq!(sent(&outcome).unmarked(), outcome);
     }

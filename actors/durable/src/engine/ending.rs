@@ -97,7 +97,12 @@ impl Engine {
             (Ending::Refused { answer, .. }, Job::Request(_)) => done.answer(answer),
             (Ending::Failed(why), Job::Request(_)) => {
                 self.observe(Step::Dropped { turn });
-                return self.settle(done.job, Outcome::Failed(why));
+                let outcome = match why {
+                    // The turn was in no commit, so this is the class that its method states.
+                    DurableError::Unknown(why) => Outcome::Inconclusive(why),
+                    why => Outcome::Failed(why),
+                };
+                return self.settle(done.job, outcome);
             }
             (Ending::Refused { why, .. }, Job::Mail(it)) => {
                 let mail = it.mail.clone();
