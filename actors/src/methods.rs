@@ -13,7 +13,7 @@
 mod call;
 pub(crate) mod carrier;
 mod chain;
-mod class;
+pub(crate) mod class;
 mod encoding;
 mod error;
 pub(crate) mod guess;

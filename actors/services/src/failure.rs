@@ -6,7 +6,7 @@ use std::fmt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use umbel_actors::__private::guess;
-use umbel_actors::__private::methods::{ErrorReport, Retryable};
+use umbel_actors::__private::methods::{ErrorReport, Retryable, stated_class};
 use umbel_actors::methods::{self, ErrorClass};
 use umbel_actors::supervision::__private::with_causes;
 
@@ -162,11 +162,15 @@ impl fmt::Display for Failure {
 
 impl<E: Error> From<E> for Failure {
     fn from(why: E) -> Self {
-        match why.source().and_then(|it| it.downcast_ref()) {
-            Some(ErrorClass::Unknown) => return Self::unexpected(compat::unknown(why)),
-            // Even if the inner call was not executed, this method may have done other work.
-            Some(_) => return Self::unexpected(why),
-            None => {}
+        if let Some(cause) = why.source()
+            && let Some(class) = stated_class(cause)
+        {
+            let message = with_causes(why.to_string(), cause.source());
+            return match class {
+                ErrorClass::Unknown => Self::unexpected(compat::unknown(message)),
+                // Even if the inner call was not executed, this method may have done other work.
+                _ => Self::unexpected(message),
+            };
         }
         // `E` need not be `'static`, so it cannot be downcast.
         if guess::is::<E, methods::Error>() && !guess::is_unanswered(&why) {

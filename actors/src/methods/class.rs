@@ -1,12 +1,15 @@
 //! The class of an error: its meaning for a caller that does not know its type.
 
 use std::error::Error;
+use std::fmt;
+
+use umbel_derive::DebugAsDisplay;
 
 /// The meaning of an error for the caller. It decides on retries, and on the status of an HTTP response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, DebugAsDisplay, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ErrorClass {
-    /// The answer is no, as in "sold out". Clients see the text only of this class.
+    /// The answer is no, as in "sold out". Clients see the text only of refusals.
     #[error("the request was refused")]
     Refused,
     /// Nothing was done, so it is safe to call again.
@@ -22,9 +25,9 @@ pub enum ErrorClass {
 
 /// An error type of your own that states the class of each value. Without this trait, all its values are refusals.
 ///
-/// A refusal reaches the caller as [`Failed`](super::Error::Failed), and any other class as
-/// [`Classified`](super::Error::Classified). For a durable actor, any other class fails the turn, and the
-/// caller gets the [`DurableError`](super::DurableError) of that class.
+/// The class `Refused` reaches the caller as [`Failed`](super::Error::Failed), and any other class as
+/// [`Classified`](super::Error::Classified). For a durable actor, any error but a refusal fails the turn, and the
+/// caller gets the [`DurableError`](super::DurableError) of its class.
 ///
 /// A class can make the method run again. A service and a durable call with an id repeat it after
 /// `NotExecuted`. A stored message is tried again after any error but a refusal.
@@ -32,13 +35,22 @@ pub enum ErrorClass {
 /// ```
 /// use umbel::methods::{Classify, ErrorClass};
 ///
-/// #[derive(Debug, thiserror::Error)]
+/// #[derive(Debug)]
 /// enum ShopError {
-///     #[error("the item is sold out")]
 ///     SoldOut,
-///     #[error(transparent)]
-///     Io(#[from] std::io::Error),
+///     Io(std::io::Error),
 /// }
+///
+/// impl std::fmt::Display for ShopError {
+///     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+///         match self {
+///             Self::SoldOut => write!(f, "the item is sold out"),
+///             Self::Io(why) => write!(f, "cannot read the stock: {why}"),
+///         }
+///     }
+/// }
+///
+/// impl std::error::Error for ShopError {}
 ///
 /// impl Classify for ShopError {
 ///     fn class(&self) -> ErrorClass {
@@ -59,5 +71,55 @@ pub trait Classify: Error {
 impl<E: Classify> Classify for Box<E> {
     fn class(&self) -> ErrorClass {
         E::class(self)
+    }
+}
+
+/// A boxed error whose first cause is its class.
+#[derive(DebugAsDisplay)]
+pub(super) struct WithClass(ClassCause);
+
+/// The class of an error, followed by the causes of that error.
+#[derive(DebugAsDisplay)]
+struct ClassCause {
+    class: ErrorClass,
+    error: Box<dyn Error + Send + Sync>,
+}
+
+/// Returns the class, if this is the `source` of a [`Classified`](super::Error::Classified).
+#[must_use]
+pub fn stated_class(cause: &(dyn Error + 'static)) -> Option<ErrorClass> {
+    match cause.downcast_ref::<ClassCause>() {
+        Some(cause) => Some(cause.class),
+        None => cause.downcast_ref::<ErrorClass>().copied(),
+    }
+}
+
+impl WithClass {
+    pub(super) fn new(error: Box<dyn Error + Send + Sync>, class: ErrorClass) -> Self {
+        Self(ClassCause { class, error })
+    }
+}
+
+impl fmt::Display for WithClass {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0.error, f)
+    }
+}
+
+impl Error for WithClass {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        Some(&self.0)
+    }
+}
+
+impl fmt::Display for ClassCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.class, f)
+    }
+}
+
+impl Error for ClassCause {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        self.error.source()
     }
 }

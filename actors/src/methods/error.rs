@@ -10,6 +10,7 @@ use umbel_derive::DebugAsDisplay;
 
 use super::ErrorClass;
 use super::carrier::source_of;
+use super::class::{WithClass, stated_class};
 use crate::error::{AskError, TellError};
 
 /// The reason why a call returned no value. `E` is the method's own error.
@@ -31,7 +32,7 @@ pub enum Error<E = Never> {
     Service(ServiceError),
     /// A durable actor has committed no turn for the call, or it is unknown whether it has.
     Durable(DurableError),
-    /// The method has returned this error, whose type [states](super::Classify) that it is no refusal.
+    /// The method has returned this error, whose type [states](super::Classify) another class than `Refused`.
     Classified(E, ErrorClass),
 }
 
@@ -91,11 +92,20 @@ impl<E> Error<E> {
     }
 
     /// Boxes the method's own error, so that `source` has its causes: `call.await.map_err(Error::boxed)?`.
+    ///
+    /// The box of a [`Classified`](Self::Classified) also holds the class, and cannot be downcast to `E`.
     pub fn boxed(self) -> Error<Box<dyn StdError + Send + Sync>>
     where
         E: Into<Box<dyn StdError + Send + Sync>>,
     {
-        self.map(Into::into)
+        match self {
+            Self::Classified(why, class) => {
+                let why: Box<dyn StdError + Send + Sync> =
+                    Box::new(WithClass::new(why.into(), class));
+                Error::Classified(why, class)
+            }
+            other => other.map(Into::into),
+        }
     }
 
     /// Converts the method's own error.
@@ -230,7 +240,10 @@ impl<E: fmt::Display> StdError for Error<E> {
             Self::Durable(why) => Some(why),
             Self::Failed(why) => source_of(why),
             // Code that does not know `E` finds the class there.
-            Self::Classified(why, class) => source_of(why).or(Some(class)),
+            Self::Classified(why, class) => match source_of(why) {
+                Some(cause) if stated_class(cause) == Some(*class) => Some(cause),
+                _ => Some(class),
+            },
             Self::Unsupported(_) | Self::Service(_) => None,
         }
     }

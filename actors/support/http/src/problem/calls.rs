@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use tokio::time::Instant;
+use umbel_actors::__private::methods::stated_class;
 use umbel_actors::__private::{LogThrottle, guess};
 use umbel_actors::live::FeedError;
 use umbel_actors::methods::{DurableError, Error, ErrorClass};
@@ -215,7 +216,7 @@ fn of_any(why: &(dyn StdError + 'static)) -> Problem {
 
 /// Keeps the unknown outcome that a method has stated. The other classes need not hold for its caller.
 fn of_causes(why: &(dyn StdError + 'static)) -> Problem {
-    match causes(Some(why)).find_map(|it| it.downcast_ref::<ErrorClass>()) {
+    match causes(Some(why)).find_map(stated_class) {
         Some(ErrorClass::Unknown) => unknown(full_text(why)),
         _ => Problem::internal(full_text(why)),
     }
