@@ -45,7 +45,7 @@ pub struct HttpTraces {
     skips_traced: bool,
 }
 
-/// The mark of a request that has passed an [`HttpTraces`].
+/// The mark of a request that has passed an [`HttpTraces`], except the one that `App` adds.
 #[derive(Clone)]
 struct Traced;
 
