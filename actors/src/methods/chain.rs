@@ -13,7 +13,8 @@ use super::inspection::Retryable;
 /// `anyhow::Error`, `Box<dyn Error + Send + Sync>`, `io::Error` and [`Error`](super::Error) have no encoding.
 /// If a method that crosses nodes returns one of them, its caller gets this type, also on the same node.
 ///
-/// It can also be the `#[source]` in an error of your own that is encoded.
+/// It can also be the `#[source]` in an error of your own that is encoded. Implement
+/// [`Classify`](super::Classify) for that error, or it counts as a refusal.
 ///
 /// ```
 /// use umbel::methods::ErrorChain;
