@@ -100,3 +100,23 @@ fn hash_maps_and_nan_keep_their_bytes() {
     let value = (sets, f32::NAN, vec![1_u8; 5000]);
     assert_eq!(sent(&value), encoded(&value));
 }
+
+#[test]
+fn a_field_may_be_skipped_in_and_beside_a_flattened_struct() {
+    #[derive(Serialize, Deserialize)]
+    struct Ticket {
+        #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
+        cache: Vec<u8>,
+        #[serde(flatten)]
+        booking: Booking,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Booking {
+        seat: Seat,
+        #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+        total: Option<u8>,
+    }
+    let ticket = |seat| Ticket { cache: vec![1], booking: Booking { seat, total: Some(2) } };
+    received::<Ticket>(&sent(&ticket(Seat::Any { row: 1 }))).unwrap();
+    assert_refused(&ticket(Seat::Fixed { row: 1, number: 2 }), "lose its field `seat.number`");
+}
