@@ -231,3 +231,32 @@ fn a_payload_that_is_nested_too_deeply_is_refused() {
 fn debug_output_does_not_contain_the_value() {
     assert_eq!(format!("{:?}", Payload::new(item())), "Payload(typed)");
 }
+
+#[test]
+fn a_value_that_would_be_read_as_another_is_refused_only_by_a_link() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Refund {
+        Whole { order: u8 },
+        Partial { order: u8, cents: u8 },
+    }
+    for intact in [None, Some(Refund::Whole { order: 1 })] {
+        assert_eq!(sent(&intact), Ok(intact));
+    }
+    let partial = Some(Refund::Partial { order: 1, cents: 2 });
+    let refused = sent(&partial).unwrap_err();
+    assert!(refused.contains("lose its field `cents`"), "{refused}");
+    let local = Payload::checked(partial.clone());
+    assert_eq!(local.to_json().unwrap(), json!({ "order": 1, "cents": 2 }));
+    assert_eq!(local.take::<Option<Refund>>().unwrap(), partial);
+}
+
+#[test]
+fn a_field_that_is_only_written_is_sent() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Bill {
+        #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+        total: Option<u8>,
+    }
+    assert_eq!(sent(&Bill { total: Some(1) }), Ok(Bill { total: None }));
+}
