@@ -11,6 +11,14 @@ use crate::entities::timers::Timer;
 enum Alarm {
     Ring(u8),
     Local(#[serde(serialize_with = "refuse")] ()),
+    Book(Seat),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Seat {
+    Any { row: u8 },
+    Fixed { row: u8, number: u8 },
 }
 
 fn refuse<S: serde::Serializer>((): &(), _: S) -> Result<S::Ok, S::Error> {
@@ -35,6 +43,15 @@ async fn the_bytes_of_records_never_change() {
     assert_eq!(migration.add(&10_u8, &Snapshot::default()), Way::Nothing);
     let entity = vec![0, 8, 1, 1, b's', 1, 1, b't', 3, 0, 0, 1, 2, 0, 5, 0];
     let records = vec![vec![2, 7, 1], entity, vec![1, 9]];
+    assert_eq!(migration.first_step(), Step::SendRecords { records, entities: 1 });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_state_moves_without_the_message_of_a_timer_that_would_arrive_changed() {
+    let mut migration = migration();
+    let snapshot = with_timer(Alarm::Book(Seat::Fixed { row: 1, number: 2 }));
+    assert_eq!(migration.add(&8_u8, &snapshot), Way::Ahead);
+    let records = vec![vec![0, 8, 1, 1, b's', 1, 1, b't', 3, 0, 0, 0, 0]];
     assert_eq!(migration.first_step(), Step::SendRecords { records, entities: 1 });
 }
 
