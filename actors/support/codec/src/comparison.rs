@@ -71,7 +71,7 @@ impl<'a> Comparison<'a> {
 
     fn first_damage(&self) -> Option<String> {
         let path = |it: &Difference<'_>| self.original.path_to(it.subject());
-        if let Some(lost) = self.unread_among(|it| it.missing.is_some()).first() {
+        if let Some(lost) = self.unread_among(may_be_lost).first() {
             return Some(format!("it would lose its field `{}`", path(lost)));
         }
         let differences = difference::between(&self.original, &self.copy);
@@ -181,6 +181,11 @@ pub(crate) fn keeps_more(original: &str, one: &str, other: &str) -> bool {
             .collect()
     };
     !changed(other).is_subset(&changed(one))
+}
+
+/// Returns whether the copy lacks a field, and has no [entry](crate::output::Style::shows_skipped) that stands for it.
+fn may_be_lost(difference: &Difference<'_>) -> bool {
+    difference.missing.is_some() && difference.copy.parts.first().is_none_or(|it| it.name != "null")
 }
 
 /// Returns the edit for a trial. A field occurs a second time, which a struct refuses even if the field's own

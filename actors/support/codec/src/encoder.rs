@@ -260,7 +260,12 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
 
     #[inline]
     fn serialize_map(self, len: Option<usize>) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        self.counted(tag::MAP, len)
+        let hides_skipped = len.is_none() && self.output.style.shows_skipped;
+        let mut entries = self.counted(tag::MAP, len)?;
+        if hides_skipped {
+            serde::ser::SerializeMap::serialize_entry(&mut entries, &(), &())?;
+        }
+        Ok(entries)
     }
 
     #[inline]

@@ -42,7 +42,8 @@ pub(super) struct Style {
     pub(super) omits_some: bool,
     /// True if a long sequence of bytes is one token.
     pub(super) packs_bytes: bool,
-    /// True if a field that `skip_serializing_if` leaves out is a null.
+    /// True if a field that `skip_serializing_if` leaves out is a null. Under `flatten`, serde does not report
+    /// such fields, so one entry with a null as its name stands for them.
     pub(super) shows_skipped: bool,
 }
 

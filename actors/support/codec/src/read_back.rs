@@ -142,11 +142,13 @@ impl Encoding<'_> {
 
     /// Fails if the copy shows that the value would arrive damaged.
     pub(super) fn check(&self, named: &[u8], copy: &[u8]) -> Result<(), EncodeError> {
-        let Some(damage) = self.damage(named, copy, Style::default()) else { return Ok(()) };
+        if self.damage(named, copy, Style::default()).is_none() {
+            return Ok(());
+        }
         // The type knows a field that it leaves out of the copy, so it has skipped that one on purpose.
         let style = Style { shows_skipped: true, ..Style::default() };
         match self.copy(named, style).and_then(|copy| self.damage(named, &copy.bytes, style)) {
-            Some(_) => Err(EncodeError::Unencodable(format!("it {damage}"))),
+            Some(damage) => Err(EncodeError::Unencodable(format!("it {damage}"))),
             None => Ok(()),
         }
     }
