@@ -11,6 +11,7 @@ use super::fault::Fault;
 use super::form::{Decoded, ESCAPE, MARK, Reader, Trial, after_mark};
 use super::input::Input;
 use super::output::{Output, Style};
+use super::sites::{Known, Sites};
 use super::{EncodeError, Limits, pass};
 
 /// The style in which the copies from two encodings are compared.
@@ -44,6 +45,22 @@ pub fn check_names<T: Serialize + DeserializeOwned>(
     encoding.copy(named, Style::default()).map_or(Ok(()), |copy| encoding.check(named, &copy.bytes))
 }
 
+/// Fails if a message with this value would be refused as damaged. Other errors are left to its real encoding.
+///
+/// It has no effect on a link. A plain value with known sites is only written, into the spare room of `buffer`.
+pub fn check_value<T: Serialize + DeserializeOwned>(
+    value: &T,
+    buffer: &mut Vec<u8>,
+) -> Result<(), EncodeError> {
+    if pass::is_trial() {
+        return Ok(());
+    }
+    let reader = Some(Reader::of_message::<T>());
+    let encoding = Encoding { write: &|_, to| value.serialize(to), reader, bytes_max: usize::MAX };
+    pass::trial(|| pass::one_message(|known| encoding.check_unless_plain(known, buffer)))
+        .unwrap_or(Ok(()))
+}
+
 /// Returns whether the copy `one` has kept a part of the original that the copy `other` has changed.
 pub fn keeps_more<T: Serialize>(original: &T, one: &T, other: &T) -> bool {
     let text = |value: &T| {
@@ -58,6 +75,21 @@ pub fn keeps_more<T: Serialize>(original: &T, one: &T, other: &T) -> bool {
 }
 
 impl Encoding<'_> {
+    fn check_unless_plain(&self, known: &Known, buffer: &mut Vec<u8>) -> Result<(), EncodeError> {
+        let Some(reader) = self.reader else { return Ok(()) };
+        let limits = Limits::default();
+        let mut output = Output::new(buffer, self.bytes_max, &limits);
+        output.sites = Sites::new(known, reader.0 as usize);
+        let is_written = (self.write)(None, Encoder::new(&mut output)).is_ok();
+        if is_written && (output.sites.are_known() || !self.needs_names(&output)) {
+            return Ok(());
+        }
+        match self.read_back(1) {
+            Ok((named, Some(copy))) => self.check(&named.bytes, &copy.bytes),
+            _ => Ok(()),
+        }
+    }
+
     /// Tries the bytes by position, and returns whether the named form must replace them.
     #[cold]
     #[inline(never)]
