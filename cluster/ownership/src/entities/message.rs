@@ -9,6 +9,8 @@ use umbel_actors::__private::derive::Access;
 use umbel_actors::__private::methods::name_of;
 use umbel_actors::__private::owned::Caller;
 use umbel_actors::RemoteMessage;
+use umbel_actors::codec::__private::check_value;
+use umbel_actors::codec::EncodeError;
 
 use super::encoding;
 
@@ -23,6 +25,9 @@ pub(super) trait AnyMessage: Any + Send {
 
     /// Returns whether a watch has sent the message. It asks again, so the message is never a dead letter.
     fn is_evaluation(&self) -> bool;
+
+    /// Fails if the message would arrive changed on another node.
+    fn check_intact(&self) -> Result<(), EncodeError>;
 
     fn encode(&self) -> Result<Vec<u8>, String>;
 }
@@ -59,6 +64,10 @@ impl<M: RemoteMessage> AnyMessage for M {
 
     fn is_evaluation(&self) -> bool {
         matches!(M::access_of_message(self), Access::Evaluates(_))
+    }
+
+    fn check_intact(&self) -> Result<(), EncodeError> {
+        check_value(self, &mut Vec::new())
     }
 
     fn encode(&self) -> Result<Vec<u8>, String> {

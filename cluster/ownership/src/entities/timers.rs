@@ -50,8 +50,9 @@ pub(super) struct Timer {
 
 #[derive(Serialize, Deserialize)]
 enum Payload {
-    /// `None` if the message came from a version of the program that this one cannot read.
-    Once(Option<Content>),
+    /// `None` if the message came from a version of the program that this one cannot read, or would
+    /// have arrived changed.
+    Once(#[serde(serialize_with = "if_intact")] Option<Content>),
     Every {
         period: Duration,
         encoded: Vec<u8>,
@@ -263,6 +264,20 @@ pub(super) enum Firing {
     Undecodable,
     /// The last tick is still in the queue.
     Skipped,
+}
+
+/// Leaves out a message that would arrive changed, because an error would also lose the entity's state.
+fn if_intact<S: Serializer>(content: &Option<Content>, to: S) -> Result<S::Ok, S::Error> {
+    if let Some(Content::Decoded(message)) = content
+        && let Err(why) = message.check_intact()
+    {
+        tracing::warn!(
+            target: "umbel", name = message.name(), %why,
+            "the message of a timer cannot move, and becomes a dead letter when it is due"
+        );
+        return to.serialize_none();
+    }
+    content.serialize(to)
 }
 
 impl Serialize for Content {
