@@ -123,6 +123,7 @@ impl Ownership {
         arguments: A,
         placed: Placed,
     ) -> Result<Address<M>, OwnershipError> {
+        (kind.check)(&arguments).map_err(|why| OwnershipError::invalid("arguments", why))?;
         let (name, kind, policy) = (checked(&placed.name)?, checked(kind.name)?, placed.policy()?);
         let offered = grants::Kind::Actor(kind.clone());
         let reader = trial::reader(&self.shared, &offered);

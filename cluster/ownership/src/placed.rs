@@ -8,6 +8,10 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use umbel_actors::codec::__private::check_value;
+use umbel_actors::codec::EncodeError;
 use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System, ractor, simple};
 use umbel_grants::{self as grants, Policy, RESTARTS_MAX};
 use umbel_protocol::Role;
@@ -76,14 +80,32 @@ impl Placed {
 /// it from any.
 pub struct Kind<A, M> {
     pub(crate) name: &'static str,
+    pub(crate) check: Check<A>,
     types: PhantomData<fn(A, M)>,
 }
 
+/// A function that fails for arguments which would arrive changed.
+type Check<A> = fn(&A) -> Result<(), EncodeError>;
+
 impl<A, M> Kind<A, M> {
     /// Creates a kind. All nodes know it by this name.
+    ///
+    /// Prefer [`checked`](Self::checked) if the arguments have both of serde's traits.
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
-        Self { name, types: PhantomData }
+        Self { name, check: |_| Ok(()), types: PhantomData }
+    }
+
+    /// Creates a kind whose spawn fails if the arguments would arrive changed.
+    ///
+    /// The usual cause is an `untagged` enum in which an earlier variant fits too. Other nodes may create
+    /// the same kind with [`new`](Self::new).
+    #[must_use]
+    pub const fn checked(name: &'static str) -> Self
+    where
+        A: Serialize + DeserializeOwned,
+    {
+        Self { name, check: |it| check_value(it, &mut Vec::new()), types: PhantomData }
     }
 }
 

@@ -87,3 +87,23 @@ async fn a_spawn_that_races_with_the_first_offer_gets_its_names() {
         scout.ask(Order::Where).await.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_checked_kind_refuses_arguments_that_would_arrive_changed_on_any_node() {
+    #[derive(PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Seat {
+        Any { row: u8 },
+        Fixed { row: u8, number: u8 },
+    }
+    const USHER: Kind<Seat, Order> = Kind::checked("usher");
+    let (_cluster, [_a, b, c]) = Cluster::of_three().await;
+    b.owned.offer(&USHER, |it| Scout(it != Seat::Any { row: 1 })).await.unwrap();
+    for (member, name) in [(&b, "here"), (&c, "there")] {
+        let fixed = Seat::Fixed { row: 1, number: 2 };
+        let why = member.owned.spawn(&USHER, fixed, Placed::named(name)).await.unwrap_err();
+        assert!(why.to_string().contains("lose its field `number`"), "{why}");
+        let usher = member.owned.spawn(&USHER, Seat::Any { row: 1 }, Placed::named(name)).await;
+        usher.unwrap().ask(Order::Where).await.unwrap();
+    }
+}
