@@ -10,6 +10,8 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use thiserror::Error;
+use umbel_actors::codec::__private::check_value;
+use umbel_actors::codec::EncodeError;
 use umbel_derive::DebugAsDisplay;
 
 use self::exact::RoundTrip;
@@ -28,10 +30,17 @@ use self::exact::RoundTrip;
 pub struct Payload(Form);
 
 enum Form {
-    Typed(Box<dyn Typed>, Option<RoundTrip>),
+    Typed(Box<dyn Typed>, Option<&'static Checks>),
     Tree(Value),
     /// JSON, as received over a link.
     Text(Vec<u8>),
+}
+
+/// The checks of a value whose type can also be deserialized.
+struct Checks {
+    round_trip: RoundTrip,
+    /// Fails if the type would read another value. It uses the spare room of the buffer.
+    intact: fn(&dyn Any, &mut Vec<u8>) -> Result<(), EncodeError>,
 }
 
 /// The payload is not of the expected type, or cannot be represented as JSON.
@@ -41,7 +50,7 @@ pub struct PayloadError(#[from] serde_json::Error);
 
 trait Typed: Any + Send + Sync {
     fn clone_box(&self) -> Box<dyn Typed>;
-    fn text(&self, round_trip: Option<RoundTrip>) -> Result<Vec<u8>, serde_json::Error>;
+    fn text(&self, checks: Option<&Checks>) -> Result<Vec<u8>, serde_json::Error>;
 }
 
 impl<T: Serialize + Clone + Send + Sync + 'static> Typed for T {
@@ -49,8 +58,8 @@ impl<T: Serialize + Clone + Send + Sync + 'static> Typed for T {
         Box::new(self.clone())
     }
 
-    fn text(&self, round_trip: Option<RoundTrip>) -> Result<Vec<u8>, serde_json::Error> {
-        exact::write(self, round_trip)
+    fn text(&self, checks: Option<&Checks>) -> Result<Vec<u8>, serde_json::Error> {
+        exact::write(self, checks.map(|it| it.round_trip))
     }
 }
 
@@ -67,12 +76,16 @@ impl Payload {
     /// refused only if it has changed. So a field of type `Option<Option<T>>` arrives unchanged if
     /// its deserializer distinguishes `null` from a missing field. Requests, answers and events are
     /// created by this function.
+    ///
+    /// A link also refuses a value that its own type would read as another one. The usual cause is an
+    /// `untagged` enum in which an earlier variant fits too.
     #[must_use]
     pub fn checked<T>(value: T) -> Self
     where
         T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
     {
-        Self(Form::Typed(Box::new(value), Some(exact::round_trip::<T>)))
+        let checks = const { &Checks { round_trip: exact::round_trip::<T>, intact: intact::<T> } };
+        Self(Form::Typed(Box::new(value), Some(checks)))
     }
 
     /// Creates a payload from a JSON value.
@@ -88,12 +101,12 @@ impl Payload {
     /// Returns a [`PayloadError`] if the value is not a valid `T`. The payload is then lost.
     pub fn take<T: DeserializeOwned + 'static>(self) -> Result<T, PayloadError> {
         match self.0 {
-            Form::Typed(value, round_trip) => {
+            Form::Typed(value, checks) => {
                 if (&*value as &dyn Any).is::<T>() {
                     let value: Box<dyn Any> = value;
                     return Ok(*value.downcast().expect("the type was just checked"));
                 }
-                Ok(serde_json::from_slice(&value.text(round_trip)?)?)
+                Ok(serde_json::from_slice(&value.text(checks)?)?)
             }
             Form::Tree(value) => Ok(serde_json::from_value(value)?),
             Form::Text(text) => Ok(serde_json::from_slice(&text)?),
@@ -116,7 +129,7 @@ impl Payload {
     /// a link are not valid JSON.
     pub fn to_json(&self) -> Result<Value, PayloadError> {
         Ok(match &self.0 {
-            Form::Typed(value, round_trip) => exact::tree(&value.text(*round_trip)?)?,
+            Form::Typed(value, checks) => exact::tree(&value.text(*checks)?)?,
             Form::Tree(value) => value.clone(),
             Form::Text(text) => exact::tree(text)?,
         })
@@ -141,11 +154,18 @@ impl Payload {
     /// Returns the value as JSON text, with its keys in the order of the type's fields.
     pub(crate) fn text(&self) -> Result<Vec<u8>, PayloadError> {
         Ok(match &self.0 {
-            Form::Typed(value, round_trip) => value.text(*round_trip)?,
+            Form::Typed(value, checks) => value.text(*checks)?,
             Form::Tree(value) => serde_json::to_vec(value)?,
             Form::Text(text) => text.clone(),
         })
     }
+}
+
+fn intact<T: Serialize + DeserializeOwned + 'static>(
+    value: &dyn Any,
+    buffer: &mut Vec<u8>,
+) -> Result<(), EncodeError> {
+    check_value(value.downcast_ref::<T>().expect("a payload has the checks of its type"), buffer)
 }
 
 /// Returns a value as JSON, unless it would be read as another one.
@@ -156,7 +176,7 @@ pub(crate) fn exact_text(value: &impl Serialize) -> Option<String> {
 impl Clone for Form {
     fn clone(&self) -> Self {
         match self {
-            Self::Typed(value, round_trip) => Self::Typed((**value).clone_box(), *round_trip),
+            Self::Typed(value, checks) => Self::Typed((**value).clone_box(), *checks),
             Self::Tree(value) => Self::Tree(value.clone()),
             Self::Text(text) => Self::Text(text.clone()),
         }
@@ -176,10 +196,17 @@ impl fmt::Debug for Payload {
 
 impl Serialize for Payload {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match &self.0 {
-            Form::Text(text) => serializer.serialize_bytes(text),
-            _ => serializer.serialize_bytes(&self.text().map_err(S::Error::custom)?),
+        if let Form::Text(text) = &self.0 {
+            return serializer.serialize_bytes(text);
         }
+        let mut text = self.text().map_err(S::Error::custom)?;
+        if let Form::Typed(value, Some(checks)) = &self.0
+            && let Err(EncodeError::Unencodable(why)) =
+                (checks.intact)(&**value as &dyn Any, &mut text)
+        {
+            return Err(S::Error::custom(why));
+        }
+        serializer.serialize_bytes(&text)
     }
 }
 
