@@ -120,3 +120,21 @@ fn a_field_may_be_skipped_in_and_beside_a_flattened_struct() {
     received::<Ticket>(&sent(&ticket(Seat::Any { row: 1 }))).unwrap();
     assert_refused(&ticket(Seat::Fixed { row: 1, number: 2 }), "lose its field `seat.number`");
 }
+
+#[test]
+fn an_item_of_a_set_does_not_gain_the_field_of_another() {
+    /// Each copy differs, as that of an address does in a trial.
+    #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    struct Peer(#[serde(deserialize_with = "inverted")] u8);
+    fn inverted<'de, D: Deserializer<'de>>(from: D) -> Result<u8, D::Error> {
+        u8::deserialize(from).map(|it| !it)
+    }
+    #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    struct Route {
+        to: Peer,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        via: Option<Peer>,
+    }
+    let routes = [Route { to: Peer(1), via: None }, Route { to: Peer(2), via: Some(Peer(3)) }];
+    sent(&std::collections::BTreeSet::from(routes));
+}
