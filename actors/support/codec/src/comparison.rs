@@ -89,6 +89,16 @@ impl<'a> Comparison<'a> {
         });
         // An empty field adds no data. For example, serde reads a flattened `None` as a `Some` of such fields.
         gained.retain(|it| !EMPTY.contains(&it.subject().text));
+        if gained.is_empty() {
+            return None;
+        }
+        // Items of a set that differ only in their addresses can be paired wrongly. No name is then more frequent.
+        let before = grouped(self.original.all(), |it| it.name);
+        let after = grouped(self.copy.all(), |it| it.name);
+        gained.retain(|it| {
+            let name = it.subject().name;
+            after.get(name).map(VecDeque::len) > before.get(name).map(VecDeque::len)
+        });
         // A struct refuses a second occurrence of a field that it reads. A map does not.
         let field = gained.iter().take(GROUPS_MAX).find(|it| {
             let twice = Edits::from([(it.original.at, Edit::Add(vec![it.subject().as_field()]))]);
