@@ -7,6 +7,7 @@ use umbel::database::sqlx::{Executor, Row};
 use umbel::durable::store::{Commit, Committed, Mail, Posted};
 use umbel::durable::{Durables, OpenStoreError, SqlStore, Store};
 use umbel_actors::{System, TraceContext, Traces};
+use umbel_durable::__private::Meta;
 use umbel_testkit::postgres::Server;
 use umbel_testkit::until;
 
@@ -128,17 +129,19 @@ async fn a_commit_writes_each_fact_with_its_name_and_as_its_mark(site: &Site) {
     assert_eq!(metas(&store).await, expected);
 }
 
-on!(sqlite, postgres, pgbouncer: a_tell_in_a_transaction_writes_its_trace_with_its_name);
-async fn a_tell_in_a_transaction_writes_its_trace_with_its_name(site: &Site) {
+on!(sqlite, postgres, pgbouncer: the_first_tell_in_a_transaction_after_a_restore_is_stored_with_its_trace);
+async fn the_first_tell_in_a_transaction_after_a_restore_is_stored_with_its_trace(site: &Site) {
     let store = site.open().await;
     store.set_traces(&(Arc::new(Fixed) as _));
     let durables = Durables::start(&System::new("bank"), store.clone()).await.unwrap();
-    let mut connection = store.database().acquire().await.unwrap();
-    store
-        .tell_in(&mut connection, durables.actors::<Account>().get("ada").deposit(5))
-        .await
-        .unwrap();
-    assert_eq!(metas(&store).await, [json!({"traceparent": PARENT})]);
+    site.execute(REMOVE).await;
+    let accounts = durables.actors::<Account>();
+    let mut transaction = store.database().begin().await.unwrap();
+    store.tell_in(&mut transaction, accounts.get("ada").deposit(5)).await.unwrap();
+    transaction.commit().await.unwrap();
+    let query = "SELECT CAST(message AS TEXT) FROM umbel_mail";
+    let rows = store.database().pool().fetch_all(query).await.unwrap();
+    assert_eq!(Meta::of(rows[0].get(0), None).trace, Fixed.current());
 }
 
 on!(sqlite, postgres: the_marks_win_after_an_older_node_has_written_a_row);
