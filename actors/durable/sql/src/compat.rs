@@ -1,7 +1,7 @@
 //! The marks of release 0.1.1 in the rows of mail, beside the column `meta`.
 //!
 //! **The marks win.** A node of 0.1.1 can start at any time. It inserts rows without `meta`, and changes `error` alone.
-//! So a store writes both forms, and decides only by the marks, as long as that release may use its tables.
+//! So a commit writes both forms, and a store decides only by the marks, as long as that release may use its tables.
 
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use umbel_durable::__private::Meta;
@@ -22,12 +22,9 @@ pub(crate) use is_postponed;
 pub(crate) struct MetaColumn(Meta);
 
 impl MetaColumn {
-    pub(crate) fn new(message: &str, error: Option<&str>) -> Option<Self> {
-        Some(Meta::of(message, error)).filter(|it| *it != Meta::default()).map(Self)
-    }
-
     pub(crate) fn of(mail: &Mail) -> Option<Self> {
-        Self::new(&mail.message, mail.error.as_deref())
+        let meta = Meta::of(&mail.message, mail.error.as_deref());
+        (meta != Meta::default()).then_some(Self(meta))
     }
 }
 

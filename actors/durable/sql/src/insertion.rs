@@ -1,4 +1,7 @@
 //! The statement that stores a message in a transaction of the program.
+//!
+//! It uses no addition to the schema. A restore can remove one at any time, and the store cannot repeat a statement that
+//! has aborted the program's transaction.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -7,8 +10,6 @@ use umbel_database::sqlx::{self, AnyConnection, Executor, PgConnection};
 use umbel_durable::Letter;
 use umbel_durable::store::{Posted, shard_of};
 
-use crate::compat::MetaColumn;
-use crate::schema::META;
 use crate::statement::Argument;
 use crate::store::SqlStore;
 
@@ -17,17 +18,9 @@ const ON_SQLITE: &str = "
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
     VALUES ($1, $2, 0, $3, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $4, $5)";
 
-const WITH_META_ON_SQLITE: &str = "
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, meta)
-    VALUES ($1, $2, 0, $3, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $4, $5, $6)";
-
 const ON_POSTGRES: &str = "
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
     VALUES ($1, $2, 0, $3, extract(epoch FROM clock_timestamp()) * 1000, 0, $4, $5::json)";
-
-const WITH_META_ON_POSTGRES: &str = "
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, meta)
-    VALUES ($1, $2, 0, $3, extract(epoch FROM clock_timestamp()) * 1000, 0, $4, $5::json, $6::json)";
 
 impl SqlStore {
     /// Stores a message on a connection to the store's database, so that it commits with the caller's
@@ -71,20 +64,9 @@ pub(crate) struct Insertion {
 
 impl Insertion {
     pub(crate) fn new(store: &SqlStore, kind: &str, id: i64, key: &str, message: &str) -> Self {
-        let meta = MetaColumn::new(message, None).filter(|_| store.has_version(META));
-        let sql = match (store.postgres(), &meta) {
-            (None, None) => ON_SQLITE,
-            (None, Some(_)) => WITH_META_ON_SQLITE,
-            (Some(_), None) => ON_POSTGRES,
-            (Some(_), Some(_)) => WITH_META_ON_POSTGRES,
-        };
+        let sql = if store.postgres().is_some() { ON_POSTGRES } else { ON_SQLITE };
         let shard = i64::from(shard_of(key));
-        let mut arguments = vec![kind.into(), shard.into(), id.into(), key.into(), message.into()];
-        if let Some(meta) = meta {
-            let json =
-                serde_json::to_string(&meta).expect("texts and numbers can be written as JSON");
-            arguments.push(Argument::Text(json));
-        }
+        let arguments = vec![kind.into(), shard.into(), id.into(), key.into(), message.into()];
         Self { store: store.clone(), sql, arguments }
     }
 
@@ -98,13 +80,10 @@ impl Insertion {
     }
 
     pub(crate) async fn run(self, connection: &mut AnyConnection) -> Result<(), sqlx::Error> {
-        let result =
-            connection.execute(self.store.route().statement(self.sql, self.arguments)).await;
-        result.map(drop).inspect_err(|_| self.store.check_additions())
+        connection.execute(self.store.route().statement(self.sql, self.arguments)).await.map(drop)
     }
 
     pub(crate) async fn run_native(self, connection: &mut PgConnection) -> Result<(), sqlx::Error> {
-        let result = self.store.execute_native(connection, self.sql, self.arguments).await;
-        result.map(drop).inspect_err(|_| self.store.check_additions())
+        self.store.execute_native(connection, self.sql, self.arguments).await.map(drop)
     }
 }
