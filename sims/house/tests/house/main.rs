@@ -5,6 +5,7 @@ mod enums;
 #[cfg(target_os = "linux")]
 mod features;
 mod fields;
+mod implicit;
 mod imports;
 mod modules;
 mod pages;
