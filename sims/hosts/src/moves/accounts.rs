@@ -71,10 +71,16 @@ impl Entity for Account {
 pub(super) struct Accounts {
     pub(super) entities: Entities<Account>,
     process: u32,
+    /// The deadline of an ask, in place of the default.
+    within: Option<Duration>,
 }
 
 impl Accounts {
-    pub(super) async fn offer(ownership: &Ownership, process: u32) -> Result<Self> {
+    pub(super) async fn offer(
+        ownership: &Ownership,
+        process: u32,
+        within: Option<Duration>,
+    ) -> Result<Self> {
         let own = Arc::new(OnceLock::new());
         let shared = own.clone();
         let options = EntityOptions::new()
@@ -83,20 +89,26 @@ impl Accounts {
             .move_states()
             .prepare(move |account: &mut Account| account.accounts = shared.clone());
         let entities = ownership.entities_with("accounts", options).await?;
-        Ok(own.get_or_init(|| Self { entities, process }).clone())
+        Ok(own.get_or_init(|| Self { entities, process, within }).clone())
     }
 
     pub(super) async fn pay(&self, key: u32, payee: Option<u32>) {
-        let ask = self.entities.ask(key, |reply| Entry::Pay(payee, reply));
-        attempt(Some(key), false, ask).await;
+        attempt(Some(key), false, self.ask(key, payee)).await;
     }
 
     /// Sends a tell before the ask. The answer then proves that the tell was handled.
     pub(super) async fn note_and_pay(&self, key: u32, payee: Option<u32>) {
         let told = self.entities.tell(key, Entry::Note).await;
         let follows_tell = told.map_err(|why| report(&Event::Refused(why.to_string()))).is_ok();
-        let ask = self.entities.ask(key, |reply| Entry::Pay(payee, reply));
-        attempt(Some(key), follows_tell, ask).await;
+        attempt(Some(key), follows_tell, self.ask(key, payee)).await;
+    }
+
+    async fn ask(&self, key: u32, payee: Option<u32>) -> Result<Receipt, AskError> {
+        let request = move |reply| Entry::Pay(payee, reply);
+        match self.within {
+            Some(within) => self.entities.ask_within(within, key, request).await,
+            None => self.entities.ask(key, request).await,
+        }
     }
 }
 

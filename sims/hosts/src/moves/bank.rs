@@ -17,7 +17,7 @@ use umbel::{Actor, ActorResult, Address, Context, Message, Reply, System};
 use super::accounts::{ACCOUNTS, Accounts, attempt};
 use super::disk::SlowDisk;
 use super::event::{Event, Order, Receipt, View};
-use super::recipients::{Recipients, SpanTraces};
+use super::recipients::{CALL_WITHIN, Recipients, SpanTraces};
 use super::{durables, overload};
 use crate::Result;
 use crate::event::Time;
@@ -99,7 +99,9 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
     };
     let ownership = builder.start().await?;
     let teller = ownership.singleton("teller", move || Teller { process }).await?;
-    let accounts = Accounts::offer(&ownership, process).await?;
+    // The trials of mail judge losses, and not the time of an answer.
+    let within = arguments.mail.is_some().then_some(CALL_WITHIN);
+    let accounts = Accounts::offer(&ownership, process, within).await?;
 
     // Each request holds this lock for reading, so the writer waits until all have their answers.
     let (open, mut tasks) = (Arc::new(RwLock::new(())), JoinSet::new());
@@ -115,7 +117,7 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
     for caller in 0..callers {
         tasks.spawn(call_accounts(accounts.clone(), open.clone(), (process, caller), transfers));
     }
-    tasks.spawn(call_teller(teller, open.clone()));
+    tasks.spawn(call_teller(teller, open.clone(), within));
     tasks.spawn(watch_lag(Event::Lag));
     tasks.spawn(watch_view(ownership, accounts.clone()));
     loop {
@@ -130,6 +132,11 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
             Some(Order::Act(actions)) => {
                 recipients.as_ref().ok_or("the node runs no recipients")?.obey(actions).await;
             }
+            Some(Order::Purge(mail)) => {
+                let recipients = recipients.as_ref().ok_or("the node runs no recipients")?;
+                recipients.purge_until(mail, orders.recv()).await;
+            }
+            Some(Order::EndPurges) => return Err("the node runs no purges".into()),
             Some(Order::Leave) | None => break,
         }
     }
@@ -154,11 +161,14 @@ async fn call_accounts(accounts: Accounts, open: Arc<RwLock<()>>, id: (u32, u16)
     }
 }
 
-async fn call_teller(teller: Address<Ticket>, open: Arc<RwLock<()>>) {
+async fn call_teller(teller: Address<Ticket>, open: Arc<RwLock<()>>, within: Option<Duration>) {
     loop {
         sleep(PAUSE).await;
         let _open = open.read().await;
-        attempt(None, false, teller.ask(Ticket)).await;
+        match within {
+            Some(within) => attempt(None, false, teller.ask_within(within, Ticket)).await,
+            None => attempt(None, false, teller.ask(Ticket)).await,
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::recipients::{Action, Status};
+use super::recipients::{Action, Note, Status};
 use crate::event::{Failure, Time};
 
 /// The answer of an account.
@@ -59,6 +59,8 @@ pub(super) enum Event {
     Printed { key: u32, during: Range<Time> },
     /// The node has carried out [`Order::Act`], and has inspected these recipients.
     Acted(Result<BTreeMap<String, Status>, String>),
+    /// The purges of [`Order::Purge`] have begun or ended, and this many have overlapped with a move.
+    Purged(Result<usize, String>),
     /// All callers have their answers.
     Rests,
     /// The node has asked every account.
@@ -78,5 +80,8 @@ pub(super) enum Order {
     Compute(Duration),
     /// Carries out an action for each of these recipients.
     Act(Vec<(String, Action)>),
+    /// Sends this mail and purges its recipients, again and again. The next order must be `EndPurges`.
+    Purge(Vec<(String, Vec<Note>)>),
+    EndPurges,
     Leave,
 }

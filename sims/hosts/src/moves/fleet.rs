@@ -165,6 +165,17 @@ impl Fleet {
         Ok(outcome.map_err(|why| format!("on {host}, {why}"))?)
     }
 
+    /// Begins or ends the repeated purges of a node. Returns the number of those that have overlapped with a move.
+    pub(super) async fn order_purges(&mut self, host: Host, order: Order) -> Result<usize> {
+        self.nodes.order(host, order).await?;
+        let outcome = self.until_node(host, "report its purges", |it| it.purged.take()).await?;
+        Ok(outcome.map_err(|why| format!("on {host}, {why}"))?)
+    }
+
+    pub(super) async fn until_raised(&mut self) -> Result<()> {
+        self.until_all("the table's format is not raised", |view| view.format > 1).await.map(drop)
+    }
+
     /// Waits until all nodes hold even shares, and returns their common view.
     pub(super) async fn settle(&mut self) -> Result<View> {
         let hosts: Vec<_> = self.hosts().iter().map(Host::to_string).collect();

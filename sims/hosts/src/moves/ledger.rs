@@ -45,8 +45,9 @@ pub(super) struct Progress {
     pub(super) audited: Time,
     /// The start of the node's last ask that the singleton has answered.
     pub(super) served: Time,
-    /// The outcome of the last actions, until the trial takes it.
+    /// The outcomes of the last actions and purges, until the trial takes them.
     pub(super) acted: Option<Result<BTreeMap<String, Status>, String>>,
+    pub(super) purged: Option<Result<usize, String>>,
 }
 
 /// The messages to one account.
@@ -95,6 +96,7 @@ impl Reports for Ledger {
                 progress.view = Some(view);
             }
             Event::Acted(outcome) => progress.acted = Some(outcome),
+            Event::Purged(outcome) => progress.purged = Some(outcome),
             Event::Rests => progress.rests = true,
             Event::Audited => progress.audited = at,
             Event::Lag(lag) => self.findings.lag = self.findings.lag.max(lag),

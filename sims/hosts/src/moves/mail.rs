@@ -1,29 +1,25 @@
 //! The mail that one build stores and the other one runs or purges, and its checks.
 //!
 //! Each recipient gets a message that runs at once, then one that the writer's build postpones, and then more that
-//! must wait behind it.
+//! must wait behind it. Only the trial ends that wait, so the speed of the machine does not matter.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::fleet::{Fleet, STEP_WITHIN};
-use super::recipients::{Action, Delivery, Note, Status};
+use super::recipients::{Action, Note, Postponement, Status};
 use crate::Result;
-use crate::event::{Host, Time, now};
+use crate::event::{Host, now};
 
-/// The number of recipients that are kept, and of those that are purged. Each node holds some of both.
+/// The number of recipients in each group. Each node holds some of them.
 const KEYS: usize = 16;
 /// The number of the postponed message, and the count of all that are stored before the first restart.
 const POSTPONED: usize = 1;
 const WRITTEN: usize = 5;
-/// The postponement for the recipients that are purged. It outlasts the trial.
-const DAY: Duration = Duration::from_secs(86_400);
 /// The pause between two inspections.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The time by which a postponement may be short, because the engine reads its clock before the turn does.
-const EARLY_MAX: Duration = Duration::from_millis(500);
 
 /// The mail of one rolling replacement.
 pub(super) struct Mail {
@@ -31,25 +27,34 @@ pub(super) struct Mail {
     writer: &'static str,
     /// The messages to each recipient, in order.
     sent: BTreeMap<String, Vec<Note>>,
-    /// The recipients that are purged halfway.
-    to_purge: BTreeSet<String>,
-    due: Time,
+    groups: BTreeMap<String, Group>,
     last_trace: u64,
 }
 
+/// The way in which the wait of a recipient ends.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Group {
+    /// The postponed message runs after the last restart.
+    Released,
+    /// The postponed message stays as its writer has stored it, and is cancelled after the last restart.
+    Cancelled,
+    /// The recipient is purged halfway, through a node of another build than its holder's.
+    Purged,
+    /// The recipient is purged while shards move.
+    Moved,
+}
+
 impl Mail {
-    /// Stores mail through nodes that all have one build, and waits until they have postponed it by `delay`.
-    pub(super) async fn write(fleet: &mut Fleet, delay: Duration) -> Result<Self> {
+    /// Stores mail through nodes that all have one build, and waits until they have postponed it.
+    pub(super) async fn write(fleet: &mut Fleet) -> Result<Self> {
         let hosts = fleet.hosts();
         let writer = fleet.version(hosts[0]);
-        let keys = |group| (0..KEYS).map(move |index| format!("{writer}-{group}-{index}"));
-        let mut mail = Self {
-            writer,
-            sent: keys("kept").chain(keys("purged")).map(|key| (key, Vec::new())).collect(),
-            to_purge: keys("purged").collect(),
-            due: now() + delay,
-            last_trace: 0,
-        };
+        let mut groups = BTreeMap::new();
+        for group in [Group::Released, Group::Cancelled, Group::Purged, Group::Moved] {
+            groups.extend((0..KEYS).map(|index| (format!("{writer}-{group:?}-{index}"), group)));
+        }
+        let sent = groups.keys().map(|key| (key.clone(), Vec::new())).collect();
+        let mut mail = Self { writer, sent, groups, last_trace: 0 };
         for &host in hosts.iter().cycle().take(WRITTEN) {
             mail.send(fleet, host).await?;
         }
@@ -59,24 +64,25 @@ impl Mail {
         Ok(mail)
     }
 
+    /// Returns the mail to send between the purges during moves. Its lengths differ, so that the purges do not coincide.
+    pub(super) fn for_moves(&self) -> Vec<(String, Vec<Note>)> {
+        let lengths = (POSTPONED + 1..=WRITTEN).cycle();
+        let keys = self.keys(Group::Moved).zip(lengths);
+        keys.map(|(key, length)| (key.clone(), self.sent[key][..length].to_vec())).collect()
+    }
+
     /// Sends more mail through each node of a mixed cluster. Then purges recipients, each through a node of another
     /// build than its holder's.
     pub(super) async fn cross(&mut self, fleet: &mut Fleet) -> Result<()> {
         for host in fleet.hosts() {
             self.send(fleet, host).await?;
         }
-        let before = self.inspect(fleet).await?;
-        for (key, status) in &before {
-            // On a slow machine, the time of the kept mail may have come.
-            if !self.waits(key, status) && (self.to_purge.contains(key) || now() < self.due) {
-                return Err(format!("the mail of {key} has stopped waiting: {status:?}").into());
-            }
-        }
+        let before = self.still_waiting(fleet, &[Group::Moved]).await?;
         let callers: BTreeMap<_, _> =
             fleet.hosts().into_iter().map(|it| (fleet.version(it), it)).collect();
         for (build, host) in callers {
             let keys: Vec<_> =
-                self.to_purge.iter().filter(|key| before[*key].holder != build).collect();
+                self.keys(Group::Purged).filter(|key| before[*key].holder != build).collect();
             fleet.act(host, keys.iter().map(|&key| (key.clone(), Action::Purge)).collect()).await?;
             let after = self.inspect(fleet).await?;
             let count = keys.iter().filter(|key| after[**key].holder != build).count();
@@ -88,6 +94,16 @@ impl Mail {
             );
         }
         Ok(())
+    }
+
+    /// Checks that the mail has waited through all restarts, and lets it run.
+    pub(super) async fn release(&self, fleet: &mut Fleet) -> Result<()> {
+        let all = self.still_waiting(fleet, &[Group::Moved, Group::Purged]).await?;
+        let releases = self.keys(Group::Released).map(|key| (key.clone(), Action::Release));
+        let cancels = self
+            .keys(Group::Cancelled)
+            .map(|key| (key.clone(), Action::Cancel(all[key].postponed[0])));
+        fleet.act(fleet.hosts()[0], releases.chain(cancels).collect()).await.map(drop)
     }
 
     /// Waits until no mail is left, and checks what each recipient has run.
@@ -106,29 +122,50 @@ impl Mail {
 
     fn judge(&self, key: &str, status: &Status) -> Result<(), &'static str> {
         let ran = &status.deliveries;
-        if self.to_purge.contains(key) {
-            let is_gone = !status.has_state && ran.is_empty();
-            return is_gone.then_some(()).ok_or("has a state after its purge");
+        let group = self.groups[key];
+        if matches!(group, Group::Purged | Group::Moved) {
+            return status.is_purged().then_some(()).ok_or("has a state after its purge");
         }
-        let has_waited = |it: &Delivery| it.build != self.writer && it.at + EARLY_MAX >= self.due;
-        if !ran.iter().map(|it| &it.note).eq(&self.sent[key]) {
+        let expected =
+            self.sent[key].iter().filter(|it| group == Group::Released || it.number != POSTPONED);
+        if !ran.iter().map(|it| &it.note).eq(expected) {
             Err("has not run its mail once and in order")
         } else if ran.iter().any(|it| it.trace != it.note.trace) {
             Err("has run a message outside its trace")
         } else if ran.iter().any(|it| it.attempt != 1) {
             Err("has used an attempt")
-        } else if !ran[POSTPONED..WRITTEN].iter().all(has_waited) {
-            Err("has not kept its mail until its time, and for the other build")
+        } else if ran[POSTPONED..].iter().any(|it| it.build == self.writer) {
+            Err("has not kept its mail for the other build")
         } else {
             Ok(())
         }
+    }
+
+    fn keys(&self, group: Group) -> impl Iterator<Item = &String> {
+        self.groups.iter().filter(move |(_, it)| **it == group).map(|(key, _)| key)
+    }
+
+    /// Checks that some groups are purged, and that the mail of all others waits.
+    async fn still_waiting(
+        &self,
+        fleet: &mut Fleet,
+        purged: &[Group],
+    ) -> Result<BTreeMap<String, Status>> {
+        let holds = |key: &str, status: &Status| {
+            if purged.contains(&self.groups[key]) {
+                status.is_purged()
+            } else {
+                self.waits(key, status)
+            }
+        };
+        self.until(fleet, "mail has stopped waiting, or has survived its purge", holds).await
     }
 
     /// Returns whether the postponed message of a recipient and all later ones are stored.
     fn waits(&self, key: &str, status: &Status) -> bool {
         status.has_state
             && status.deliveries.len() == POSTPONED
-            && status.postponed == 1
+            && status.postponed.len() == 1
             && status.waiting == self.sent[key].len() - POSTPONED
     }
 
@@ -136,14 +173,19 @@ impl Mail {
     async fn send(&mut self, fleet: &mut Fleet, host: Host) -> Result<()> {
         let mut actions = Vec::new();
         for (index, (key, sent)) in self.sent.iter_mut().enumerate() {
+            let postponement = match self.groups[key] {
+                // These are purged by now.
+                Group::Moved if sent.len() == WRITTEN => continue,
+                Group::Released | Group::Moved => Postponement::UntilRelease,
+                Group::Cancelled | Group::Purged => Postponement::ForADayBy(self.writer.to_owned()),
+            };
             self.last_trace += 1;
             let id = self.last_trace;
-            let due = if self.to_purge.contains(key) { self.due + DAY } else { self.due };
             let trace = (format!("00-{id:032x}-{id:016x}-01"), format!("key={key}"));
             let note = Note {
                 number: sent.len(),
                 trace: (!id.is_multiple_of(3)).then_some(trace),
-                postponed: (sent.len() == POSTPONED).then(|| (self.writer.to_owned(), due)),
+                postponed: (sent.len() == POSTPONED).then_some(postponement),
             };
             sent.push(note.clone());
             let action = if index % 2 == 0 { Action::Tell(note) } else { Action::Forward(note) };

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use tokio::time::sleep;
 
+use super::event::Order;
 use super::fleet::Fleet;
 use super::mail::Mail;
 use crate::Result;
@@ -14,8 +15,8 @@ use crate::event::{Host, Time, now};
 const VOTERS: [Host; 3] = [Host(1), Host(2), Host(3)];
 /// The time in which the leader of a new cluster raises its format: a minute, and two of its checks.
 const RAISED_WITHIN: Duration = Duration::from_secs(62);
-/// The time for which mail is postponed. It outlasts a rolling restart.
-const POSTPONEMENT: Duration = Duration::from_secs(15);
+/// Maximum number of the restarts of one node until a purge has overlapped with a move.
+const RESTARTS_MAX: usize = 20;
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub(super) enum Trial {
@@ -145,10 +146,9 @@ pub(super) async fn mail(fleet: &mut Fleet, old: &Programs, new: &Programs) -> R
 /// No node has seen the old build when the time comes to raise the formats.
 pub(super) async fn rollback(fleet: &mut Fleet, old: &Programs, new: &Programs) -> Result<()> {
     fleet.form(&VOTERS, new).await?;
-    go_back(fleet, old, new, now()).await?;
-    if fleet.settle().await?.format == 1 {
-        return Err("the table's format was never raised, so the trial proves nothing".into());
-    }
+    let formed = now();
+    fleet.until_raised().await?;
+    go_back(fleet, old, new, formed).await?;
     fleet.close().await
 }
 
@@ -168,15 +168,42 @@ async fn go_back(
 /// Stores mail, and replaces one node after the other. Halfway, a node of each build restarts beside the other build.
 async fn replace_with_mail(fleet: &mut Fleet, from: &Programs, to: &Programs) -> Result<Mail> {
     let [first, second, third] = VOTERS;
-    let mut mail = Mail::write(fleet, POSTPONEMENT).await?;
+    let mut mail = Mail::write(fleet).await?;
     restart(fleet, first, to).await?;
+    restart_during_purges(fleet, &mail, first, to, third).await?;
     // Its shards go to the two other nodes, so that each build holds some.
-    restart(fleet, second, from).await?;
+    restart_during_purges(fleet, &mail, second, from, first).await?;
     mail.cross(fleet).await?;
-    for host in [first, second, third] {
+    for host in [second, third] {
         restart(fleet, host, to).await?;
     }
+    mail.release(fleet).await?;
     Ok(mail)
+}
+
+/// Restarts a node while `caller` purges actors, until one of them has moved during its purge.
+async fn restart_during_purges(
+    fleet: &mut Fleet,
+    mail: &Mail,
+    host: Host,
+    programs: &Programs,
+    caller: Host,
+) -> Result<()> {
+    for _ in 0..RESTARTS_MAX {
+        // A node that has just started has no shards to give away yet.
+        fleet.settle().await?;
+        fleet.order_purges(caller, Order::Purge(mail.for_moves())).await?;
+        restart(fleet, host, programs).await?;
+        let count = fleet.order_purges(caller, Order::EndPurges).await?;
+        if count > 0 {
+            println!(
+                "  {count} purges of the {} build have overlapped with a move",
+                fleet.version(caller)
+            );
+            return Ok(());
+        }
+    }
+    Err("no purge has overlapped with a move, so the trial proves nothing".into())
 }
 
 async fn restart(fleet: &mut Fleet, host: Host, programs: &Programs) -> Result<()> {

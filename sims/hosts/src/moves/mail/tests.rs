@@ -1,4 +1,5 @@
 use super::*;
+use crate::moves::recipients::Delivery;
 
 /// Returns mail, and the status of a recipient that has run it correctly.
 fn delivered() -> (Mail, Status) {
@@ -7,24 +8,21 @@ fn delivered() -> (Mail, Status) {
     let mail = Mail {
         writer: "old",
         sent: [("kept".to_owned(), notes.clone().collect())].into(),
-        to_purge: ["purged".to_owned()].into(),
-        due: DAY,
+        groups: [("kept".to_owned(), Group::Released), ("purged".to_owned(), Group::Purged)].into(),
         last_trace: 0,
     };
-    let run =
-        |note| Delivery { note, trace: trace.clone(), build: "new".into(), at: DAY, attempt: 1 };
+    let run = |note| Delivery { note, trace: trace.clone(), build: "new".into(), attempt: 1 };
     (mail, Status { has_state: true, deliveries: notes.map(run).collect(), ..Status::default() })
 }
 
 #[test]
 fn mail_that_is_lost_doubled_reordered_untraced_retried_or_early_fails_the_trial() {
-    let faults: [fn(&mut Vec<Delivery>); 7] = [
+    let faults: [fn(&mut Vec<Delivery>); 6] = [
         |ran| ran.truncate(WRITTEN - 1),
         |ran| ran.push(ran[WRITTEN - 1].clone()),
         |ran| ran.swap(POSTPONED, POSTPONED + 1),
         |ran| ran[POSTPONED].trace = None,
         |ran| ran[POSTPONED].attempt = 2,
-        |ran| ran[POSTPONED].at = Time::ZERO,
         |ran| ran[POSTPONED + 1].build = "old".into(),
     ];
     for fault in faults {
@@ -48,7 +46,17 @@ fn mail_waits_only_if_all_of_it_is_stored_behind_a_postponed_message() {
     let (mail, mut status) = delivered();
     assert!(!mail.waits("kept", &status));
     status.deliveries.truncate(POSTPONED);
-    for (waiting, postponed, waits) in [(4, 1, true), (3, 1, false), (4, 0, false)] {
+    for (waiting, postponed, waits) in [(4, vec![7], true), (3, vec![7], false), (4, vec![], false)]
+    {
         assert_eq!(mail.waits("kept", &Status { waiting, postponed, ..status.clone() }), waits);
     }
+}
+
+#[test]
+fn a_cancelled_message_that_has_run_fails_the_trial() {
+    let (mut mail, mut status) = delivered();
+    mail.groups.insert("kept".to_owned(), Group::Cancelled);
+    assert!(mail.judge("kept", &status).is_err());
+    status.deliveries.remove(POSTPONED);
+    assert_eq!(mail.judge("kept", &status), Ok(()));
 }
