@@ -181,7 +181,7 @@ impl Client {
         if let Some(cluster) = &self.shared.cluster
             && !self.inbox.holds(shard_of(&request.key))
         {
-            return cluster.send(self.kind, request, within).await.unmarked();
+            return cluster.send(self.kind, request.marked(), within).await.unmarked();
         }
         let (caller, outcome) = oneshot::channel();
         self.inbox.submit(request, within, Caller::Local(caller));

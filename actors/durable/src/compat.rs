@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use umbel_actors::{TRACE_STATE_BYTES_MAX, TraceContext};
 
 use crate::limits::VALUE_BYTES_MAX;
-use crate::request::{Outcome, Request, Scope};
+use crate::request::{self, Outcome, Scope};
 use crate::rows::{Mail, Meta, Which};
 
 /// The start of the error of postponed mail.
@@ -40,40 +40,47 @@ const TRACE_VERSION: u8 = 1;
 /// The length of the version, both ids, the flags and the longest state.
 const TRACE_BYTES_MAX: usize = 1 + 16 + 8 + 1 + TRACE_STATE_BYTES_MAX;
 
-/// A [`Request`] between nodes, without its `after`. The encoding is fixed.
+/// An ask or a tell between nodes. The encoding is fixed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename = "Request")]
-pub struct MarkedRequest {
-    key: Arc<str>,
-    message: Arc<str>,
-    is_tell: bool,
-    once: Option<(Arc<str>, i64)>,
-    token: u64,
+pub struct Request {
+    /// The key of the actor.
+    pub key: Arc<str>,
+    /// The message as JSON, with its marks.
+    pub message: Arc<str>,
+    /// True if the message is only stored.
+    pub is_tell: bool,
+    /// The caller's id, and the digest of the message.
+    pub once: Option<(Arc<str>, i64)>,
+    /// A random number, which is the same in all repetitions of one call.
+    pub token: u64,
+    /// The id of the mail that an ask must follow. It travels beside the request.
+    #[serde(skip)]
+    pub after: Option<i64>,
 }
 
-impl From<&Request> for MarkedRequest {
-    fn from(request: &Request) -> Self {
-        let Request { key, message, is_tell, once, token, trace, erases, after: _ } =
-            request.clone();
+impl request::Request {
+    /// Returns the form in which the request goes to another node.
+    pub(crate) fn marked(self) -> Request {
+        let Self { key, message, is_tell, once, token, after, trace, erases } = self;
         let message = match erases {
             Some(Scope::Actor) => "!purge".into(),
             Some(Scope::Mail(Which::All)) => "!cancel".into(),
             Some(Scope::Mail(Which::One(id))) => format!("!cancel {id}").into(),
             None => trace.and_then(|it| traced(&message, &it)).unwrap_or(message),
         };
-        Self { key, message, is_tell, once, token }
+        Request { key, message, is_tell, once, token, after }
     }
 }
 
-impl MarkedRequest {
-    /// Returns the request with a field for each mark.
+impl Request {
+    /// Returns a received request with a field for each mark, and with the `after` that has come beside it.
     #[must_use]
-    pub fn into_request(self, after: Option<i64>) -> Request {
-        let Self { key, message, is_tell, once, token } = self;
+    pub fn unmarked(self, after: Option<i64>) -> request::Request {
+        let Self { key, message, is_tell, once, token, after: _ } = self;
         let erases = scope_of(&message);
         let trace = trace_of(&message).map(Arc::new);
         let message = if erases.is_some() { Arc::default() } else { without_trace(message) };
-        Request { key, message, is_tell, once, token, after, trace, erases }
+        request::Request { key, message, is_tell, once, token, after, trace, erases }
     }
 }
 

@@ -9,10 +9,11 @@ use tokio::time::Instant;
 use umbel_actors::System;
 use umbel_derive::DebugAsDisplay;
 
+use crate::compat::Request;
 use crate::hints::HintTopics;
 use crate::inbox::Inbox;
 use crate::options::Failover;
-use crate::request::{Outcome, Request};
+use crate::request::Outcome;
 use crate::store::{Deployment, Store};
 
 /// The place in which durable actors run: a [`System`] for one process, or the `Ownership` of a node for a

@@ -105,7 +105,7 @@ pub use self::when::When;
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::compat::{AFTER_REFUSAL, MARK, MarkedRequest, POSTPONED};
+    pub use crate::compat::{AFTER_REFUSAL, MARK, POSTPONED, Request};
     pub use crate::hints::{Hint, HintTopics, NewEvents, Received};
     pub use crate::home::Cluster;
     pub use crate::inbox::{Inbox, Tenure};
@@ -115,9 +115,14 @@ pub mod __private {
     pub use crate::probe::{
         Cause, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
     };
-    pub use crate::request::{Caller, Outcome, Request, Scope};
+    pub use crate::request::{Caller, Outcome};
     pub use crate::rows::Meta;
     pub use crate::store::queues::{
         ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, Part, Queued, Queues, Share, merged,
     };
+
+    /// A request within a node, as an inbox takes it and a probe sees it.
+    pub mod local {
+        pub use crate::request::{Request, Scope};
+    }
 }

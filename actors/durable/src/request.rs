@@ -13,8 +13,8 @@ use crate::rows::{Mail, Which};
 pub(crate) const BEHIND_TELLS: &str = "the actor was busy until the deadline, and an ask follows the earlier \
                                        tells of its caller: give it more time, or ask from another task";
 
-/// An ask or a tell.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// An ask or a tell within a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// The key of the actor.
     pub key: Arc<str>,

@@ -16,10 +16,10 @@ fn mail(message: &str) -> Mail {
     Mail::plain("key".into(), message.into())
 }
 
-fn received(message: &str) -> Request {
+fn received(message: &str) -> request::Request {
     let message = message.into();
-    MarkedRequest { key: "key".into(), message, is_tell: false, once: None, token: 1 }
-        .into_request(None)
+    Request { key: "key".into(), message, is_tell: false, once: None, token: 1, after: None }
+        .unmarked(None)
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn each_mark_of_a_request_has_the_meaning_of_its_extension() {
     ] {
         let request = received(message).extended(extensions).unwrap();
         assert_eq!(request, received(marked));
-        assert_eq!(&*MarkedRequest::from(&request).message, marked);
+        assert_eq!(&*request.marked().message, marked);
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use umbel_actors::AskError;
 use umbel_actors::codec::{self, Limits};
-use umbel_durable::__private::{Caller, Inbox, MarkedRequest, Outcome, Request};
+use umbel_durable::__private::{Caller, Inbox, Outcome, Request, local};
 use umbel_durable::DurableError;
 use umbel_ownership::__private::{Jobs, MovingHolder};
 
@@ -45,19 +45,19 @@ pub(crate) async fn ask(
     within: Duration,
 ) -> Result<Outcome, AskError> {
     let mut bytes = Vec::new();
-    codec::encode(&(request.after, MarkedRequest::from(request)), &mut bytes, usize::MAX)
+    codec::encode(&(request.after, request), &mut bytes, usize::MAX)
         .map_err(|why| AskError::Unencodable(why.to_string()))?;
     codec::decode(&holder.ask(bytes, within).await?, Limits::default())
         .map_err(|why| AskError::Undecodable(why.to_string()))
 }
 
 /// Decodes a request to a shard that moves. Extensions may follow it.
-fn decode(bytes: &[u8]) -> Result<Request, DurableError> {
+fn decode(bytes: &[u8]) -> Result<local::Request, DurableError> {
     if let Ok((after, request)) = codec::decode(bytes, Limits::default()) {
-        return Ok(MarkedRequest::into_request(request, after));
+        return Ok(Request::unmarked(request, after));
     }
-    let (after, request, extensions): (_, MarkedRequest, String) =
+    let (after, request, extensions): (_, Request, String) =
         codec::decode(bytes, Limits::default())
             .map_err(|why| DurableError::Undecodable(why.to_string()))?;
-    request.into_request(after).extended(&extensions)
+    request.unmarked(after).extended(&extensions)
 }

@@ -365,8 +365,8 @@ async fn ask(
 ) -> Result<Outcome, AskError> {
     let began = Instant::now();
     let message = |reply| match request.after {
-        Some(id) => ToShard::RequestAfter(id, (&request).into(), within, reply),
-        None => ToShard::Request((&request).into(), within, reply),
+        Some(id) => ToShard::RequestAfter(id, request.clone(), within, reply),
+        None => ToShard::Request(request.clone(), within, reply),
     };
     let answer = shards.ask_ungated(within, key, message).await;
     if matches!(answer, Err(AskError::NoOwner))

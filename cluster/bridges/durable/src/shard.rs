@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use umbel_actors::simple::ActorResult;
 use umbel_actors::{Message, Reply};
-use umbel_durable::__private::{Caller, Inbox, MarkedRequest, Outcome, Tenure};
+use umbel_durable::__private::{Caller, Inbox, Outcome, Request, Tenure};
 use umbel_durable::store::{SHARDS, shards};
 use umbel_ownership::__private::shard_of;
 use umbel_ownership::entities::{AsyncEntity, EntityError, Parting};
@@ -14,9 +14,6 @@ use umbel_ownership::{EntityContext, KeyChanges, KeyStore, KeyStoreError};
 
 /// The entity that grants its shard to the worker of its node, for as long as it runs.
 pub(crate) struct Shard(Tenure);
-
-/// The fingerprint of [`ToShard`] depends on this name.
-type Request = MarkedRequest;
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote, name = "umbel.Durable")]
@@ -83,13 +80,13 @@ impl AsyncEntity for Shard {
         match message {
             ToShard::Hint => inbox.hint(self.0.shard()),
             ToShard::Request(request, within, reply) => {
-                submit(request.into_request(None), within, reply);
+                submit(request.unmarked(None), within, reply);
             }
             ToShard::RequestAfter(id, request, within, reply) => {
-                submit(request.into_request(Some(id)), within, reply);
+                submit(request.unmarked(Some(id)), within, reply);
             }
             ToShard::Extended(after, request, extensions, within, reply) => {
-                match request.into_request(after).extended(&extensions) {
+                match request.unmarked(after).extended(&extensions) {
                     Ok(request) => submit(request, within, reply),
                     Err(why) => reply.send(Outcome::Failed(why)),
                 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use umbel_durable::__private::{Cause, Request};
+use umbel_durable::__private::Cause;
+use umbel_durable::__private::local::Request;
 
 use super::{Actor, Ledger};
 use crate::network::Place;
