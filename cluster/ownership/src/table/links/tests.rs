@@ -5,8 +5,8 @@ use umbel_grants::{Command, Enrolment};
 use umbel_protocol::{Identity, Incarnation, NodeId, Profile};
 
 use super::*;
-use crate::Ownership;
 use crate::table::compat::AUTOMATIC_FORMAT_MAX;
+use crate::{Ownership, VoterError};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -57,4 +57,25 @@ async fn without_an_operator_the_format_rises_only_to_the_newest_one_of_release_
     tokio::time::sleep(130 * SECOND).await;
     assert!(!a.shared.links.own().is_new, "the time for automatic raises has ended");
     assert_eq!([a.format(), AUTOMATIC_FORMAT_MAX], [2, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_the_voters_needs_a_leader_that_was_heard_on_its_current_link() {
+    let a = start(&MemoryNetwork::new(), "a").await;
+    let links = &a.shared.links;
+    let leader = NodeId { name: "b".parse().unwrap(), incarnation: Incarnation(1) };
+    let admit = async || {
+        let path = Path { node: leader.name.clone(), via: Some("relay".parse().unwrap()) };
+        links.leader.send_replace(Some((path, LeaderEpoch { group: 1, number: 1 })));
+        a.admit_voter("unknown").await
+    };
+    for _ in 0..2 {
+        links.peer_up(&leader);
+        assert_eq!(admit().await, Err(VoterError::OldLeader("b".into())));
+        links
+            .heard(&leader, encode(&Packet::Status(Status { format_max: 2, ..Status::default() })));
+        links.roster.lock().forget_silent(Instant::now() + 10 * SECOND);
+        assert_eq!(admit().await, Err(VoterError::NoSuchNode("unknown".into())));
+        links.peer_down(&leader);
+    }
 }
