@@ -25,6 +25,8 @@ pub(crate) struct Roster {
     /// The linked nodes that can carry packets.
     pub(crate) linked: BTreeMap<NodeName, NodeId>,
     heard: BTreeMap<NodeName, (Instant, Status)>,
+    /// The nodes that have been heard on their current link, even if they are silent now.
+    once_heard: BTreeSet<NodeName>,
     /// The time of the last status of each node that lacks the format of the table. These nodes count as absent.
     pub(crate) refused: BTreeMap<NodeName, Instant>,
     /// The incarnations that were present, and no longer are.
@@ -68,7 +70,20 @@ impl Roster {
     pub(crate) fn new(me: NodeName) -> Self {
         let (own, linked, heard, lost, best, detour, last_leader, recovery) = Default::default();
         let refused = BTreeMap::new();
-        Self { me, own, linked, heard, refused, lost, best, detour, last_leader, recovery }
+        let once_heard = BTreeSet::new();
+        Self {
+            me,
+            own,
+            linked,
+            heard,
+            once_heard,
+            refused,
+            lost,
+            best,
+            detour,
+            last_leader,
+            recovery,
+        }
     }
 
     /// Returns the status of each node that is present, including this one.
@@ -85,6 +100,11 @@ impl Roster {
     /// Returns whether this incarnation of another node is present.
     pub(crate) fn has(&self, node: &NodeId) -> bool {
         self.heard.contains_key(&node.name) && self.linked.get(&node.name) == Some(node)
+    }
+
+    /// Returns whether a node is this one, or has been heard on its current link.
+    pub(crate) fn has_heard(&self, node: &NodeName) -> bool {
+        *node == self.me || self.once_heard.contains(node)
     }
 
     /// Returns whether an incarnation was present, and no longer is.
@@ -124,6 +144,7 @@ impl Roster {
         self.recovery = known.max_by_key(|it| it.number);
         self.own.is_new &= status.format_max >= AUTOMATIC_FORMAT_MAX;
         self.refused.remove(&node);
+        self.once_heard.insert(node.clone());
         self.heard.insert(node, (now, status)).map(|(_, before)| before)
     }
 
@@ -155,6 +176,7 @@ impl Roster {
         if self.linked.get(&peer.name) == Some(peer) {
             self.linked.remove(&peer.name);
             self.heard.remove(&peer.name);
+            self.once_heard.remove(&peer.name);
             self.refused.remove(&peer.name);
             self.lose(peer.clone());
             self.detour.take_if(|it| it.path.via.as_ref() == Some(&peer.name));

@@ -173,7 +173,7 @@ struct Nodes {
 impl Nodes {
     fn of(shared: &Shared) -> Result<Self, VoterError> {
         let (path, _) = shared.links.leader.borrow().clone().ok_or(VoterError::NoQuorum)?;
-        if !shared.links.reaches(path.node.as_str()) {
+        if !shared.links.read(|roster| roster.has_heard(&path.node)) {
             return Err(VoterError::OldLeader(path.node.to_string()));
         }
         Ok(Self { leader: path.node, states: states(shared) })
