@@ -218,7 +218,8 @@ fn each_metric_and_rule_is_in_the_manual_and_each_alert_reads_one_that_exists() 
         assert!(metrics.contains(&format!("| `{name}` |")), "{name}");
     }
     assert_eq!(rules::NAMES.iter().find(|it| !commands.contains(&format!("| `{it}` |"))), None);
-    let (alerts, exported) = (read("../deploy/alerts.yaml"), exported(vec![healthy()]).join("\n"));
+    let (alerts, exported) =
+        (read("../console/deploy/alerts.yaml"), exported(vec![healthy()]).join("\n"));
     let (_, alerts) = alerts.split_once("name: umbel-ownership").unwrap();
     for word in alerts.split(|it: char| !it.is_alphanumeric() && it != '_') {
         let is_other = !word.starts_with("umbel_") || word == "umbel_attention";
