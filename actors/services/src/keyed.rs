@@ -85,7 +85,7 @@ fn execute<A: ServeKeyed, M: KeyedMethod<A>>(
         let call = Call::new(&target, arguments).within(context.remaining());
         let answer = if M::HAS_EFFECTS { call.once(context.id).await } else { call.await };
         answer
-            .map(Payload::checked)
+            .map(Payload::answer)
             .map_err(|why| call_error(why.map(failure::<A, M::Arguments>), &context))
     })
 }

@@ -41,6 +41,14 @@ struct Checks {
     round_trip: RoundTrip,
     /// Fails if the type would read another value. It uses the spare room of the buffer.
     intact: fn(&dyn Any, &mut Vec<u8>) -> Result<(), EncodeError>,
+    /// True if a link refuses a value for which `intact` fails.
+    is_enforced: bool,
+}
+
+impl Checks {
+    const fn of<T: Serialize + DeserializeOwned + 'static>() -> Self {
+        Self { round_trip: exact::round_trip::<T>, intact: intact::<T>, is_enforced: true }
+    }
 }
 
 /// The payload is not of the expected type, or cannot be represented as JSON.
@@ -74,7 +82,7 @@ impl Payload {
     ///
     /// If JSON may not represent the value exactly, the value is read back before it is sent, and
     /// refused only if it has changed. So a field of type `Option<Option<T>>` arrives unchanged if
-    /// its deserializer distinguishes `null` from a missing field. Requests, answers and events are
+    /// its deserializer distinguishes `null` from a missing field. Requests and events are
     /// created by this function.
     ///
     /// A link also refuses a value that its own type would read as another one. The usual cause is an
@@ -84,8 +92,31 @@ impl Payload {
     where
         T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
     {
-        let checks = const { &Checks { round_trip: exact::round_trip::<T>, intact: intact::<T> } };
+        Self(Form::Typed(Box::new(value), Some(const { &Checks::of::<T>() })))
+    }
+
+    /// Creates the payload of an answer. A link takes it even if its type would read another value, because
+    /// the caller may read it as JSON, and a request does not say so.
+    pub(crate) fn answer<T>(value: T) -> Self
+    where
+        T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
+    {
+        let checks = const { &Checks { is_enforced: false, ..Checks::of::<T>() } };
         Self(Form::Typed(Box::new(value), Some(checks)))
+    }
+
+    /// Returns whether the payload was received over a link.
+    pub(crate) fn is_received(&self) -> bool {
+        matches!(self.0, Form::Text(_))
+    }
+
+    /// Describes how the value's own type would change it on another node. Uses the spare room of `buffer`.
+    pub(crate) fn damage(&self, buffer: &mut Vec<u8>) -> Option<String> {
+        let Form::Typed(value, Some(checks)) = &self.0 else { return None };
+        match (checks.intact)(&**value as &dyn Any, buffer) {
+            Err(EncodeError::Unencodable(why)) => Some(why),
+            _ => None,
+        }
     }
 
     /// Creates a payload from a JSON value.
@@ -200,9 +231,8 @@ impl Serialize for Payload {
             return serializer.serialize_bytes(text);
         }
         let mut text = self.text().map_err(S::Error::custom)?;
-        if let Form::Typed(value, Some(checks)) = &self.0
-            && let Err(EncodeError::Unencodable(why)) =
-                (checks.intact)(&**value as &dyn Any, &mut text)
+        if let Form::Typed(_, Some(Checks { is_enforced: true, .. })) = &self.0
+            && let Some(why) = self.damage(&mut text)
         {
             return Err(S::Error::custom(why));
         }

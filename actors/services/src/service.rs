@@ -256,5 +256,5 @@ pub(crate) fn bad_request<M: Method>(why: impl fmt::Display) -> CallError {
 }
 
 fn to_outcome<M: Method>(answer: Result<M::Answer, Failure>) -> Outcome {
-    answer.map(Payload::checked).map_err(CallError::Failed)
+    answer.map(Payload::answer).map_err(CallError::Failed)
 }

@@ -21,6 +21,7 @@ pub(crate) struct Job {
     call: Option<(CallContext, Payload)>,
     id: RequestId,
     reply: Option<Reply<Outcome>>,
+    is_from_other_node: bool,
     /// The services that wait for this request.
     pub(crate) callers: Callers,
     /// True if other requests may wait for this one's outcome, or ask for it later.
@@ -47,6 +48,7 @@ impl Job {
             since: context.begun,
             id: context.id,
             is_idempotent: context.is_idempotent,
+            is_from_other_node: payload.is_received(),
             call: Some((context, payload)),
             reply: Some(reply),
             callers,
@@ -105,6 +107,11 @@ impl Job {
     pub(crate) fn end(mut self, now: Instant, outcome: Outcome) {
         let kind = outcome.as_ref().err().map(CallError::kind);
         self.count(now, kind);
+        if self.is_from_other_node
+            && let Ok(answer) = &outcome
+        {
+            self.shared.warn_of_damage(answer);
+        }
         if let Some(reply) = self.reply.take() {
             reply.send(outcome);
         }

@@ -13,6 +13,7 @@ use umbel_actors::Clock;
 
 use super::options::HostOptions;
 use crate::figures::{Figures, Tally};
+use crate::payload::Payload;
 
 /// State that all incarnations of a service share.
 pub(crate) struct Shared {
@@ -29,6 +30,7 @@ pub(crate) struct Shared {
     /// Notified when no request is waiting or running any more.
     idle: Notify,
     previous: Mutex<Option<UnfinishedTasks>>,
+    has_warned_of_damage: AtomicBool,
 }
 
 impl Shared {
@@ -44,6 +46,20 @@ impl Shared {
             health_changes: watch::Sender::new(()),
             idle: Notify::new(),
             previous: Mutex::new(None),
+            has_warned_of_damage: AtomicBool::new(false),
+        }
+    }
+
+    /// Warns of the first answer that a typed caller on another node would read as another value.
+    pub(crate) fn warn_of_damage(&self, answer: &Payload) {
+        if !self.has_warned_of_damage.load(Ordering::Relaxed)
+            && let Some(why) = answer.damage(&mut Vec::new())
+        {
+            self.has_warned_of_damage.store(true, Ordering::Relaxed);
+            tracing::warn!(
+                target: "umbel::service", service = %self.name, why,
+                "an answer changes on its way to another node, unless the caller reads it as JSON",
+            );
         }
     }
 

@@ -3,6 +3,7 @@
 mod reentrant_calls;
 mod shutdown;
 mod traces;
+mod values;
 
 use std::sync::Arc;
 use std::time::Duration;
