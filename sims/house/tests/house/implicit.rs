@@ -9,8 +9,9 @@
 //! * Each function with `#[doc(hidden)]`, and the methods of a trait or an inherent `impl` with it.
 //!   It allows the contents of `__private`.
 //!
-//! It misses a text that arrives under a neutral name, such as a parameter `text`. It also misses a
-//! new caller of a listed function, and a new entry in a table that such a function searches.
+//! It misses a text that arrives under a neutral name, such as a parameter `text`, and a type's name
+//! that has passed through another function. It also misses a new caller of a listed function, and a
+//! new entry in a table that such a function searches.
 //! In a macro, it sees decisions only in a list of expressions, in a block, and in `matches!`.
 //! It takes any text with the name of an error for one, so give other texts other names.
 
