@@ -85,6 +85,13 @@ pub fn current_trace(traces: &dyn Traces) -> Option<TraceContext> {
     published_trace().or_else(|| traces.current())
 }
 
+/// Returns `false` if the running code is certain to have no grant.
+///
+/// Each send asks this. Only a small function of this file reaches the thread-local without a function pointer.
+pub(crate) fn may_have_grant() -> bool {
+    CURRENT.is_set() && CURRENT.with(|it| !matches!(it, Current::Hook(hook) if !hook.is_owned()))
+}
+
 #[inline]
 fn with_innermost<R>(read: impl FnOnce(&Current) -> Option<R>) -> Option<R> {
     if CURRENT.is_set() { CURRENT.with(read) } else { None }

@@ -15,7 +15,7 @@ use umbel_supervision::__private::contained;
 
 use crate::address::slot::{AnySlot, SlotHead};
 use crate::error::exit::Exit;
-use crate::lifecycle::current::Current;
+use crate::lifecycle::current::{Current, may_have_grant};
 use crate::lifecycle::{AnyIncarnation, Event, Lifecycle};
 use crate::mailbox::envelope::Taker;
 use crate::runtime::task;
@@ -88,6 +88,11 @@ impl HookContext {
         self.started_by.filter(|_| !self.incarnation.lifecycle().state().has(Event::Started))
     }
 
+    #[inline]
+    pub(crate) fn is_owned(&self) -> bool {
+        self.grant.is_some()
+    }
+
     /// Returns whether the actor is owned, and has lost its right to run.
     #[inline]
     pub(crate) fn is_fenced(&self) -> bool {
@@ -157,10 +162,8 @@ pub(crate) fn with_grant<R>(read: impl FnOnce(&Arc<Grant>) -> R) -> Option<R> {
 }
 
 /// Returns whether the running hook belongs to an owned actor that may not send: it is frozen, or must end.
-///
-/// Not inlined: other crates could reach the thread-local only through a function pointer.
 pub(crate) fn is_fenced() -> bool {
-    with_grant(|grant| grant.is_valid()) == Some(false)
+    may_have_grant() && with_grant(|grant| grant.is_valid()) == Some(false)
 }
 
 /// Waits while the actor of the running hook is frozen. Returns whether it goes on.
