@@ -71,8 +71,12 @@ impl Lifecycle {
 
     #[inline]
     fn with_origin<R>(&self, work: impl FnOnce(&Origin) -> R) -> Option<R> {
-        let origin = self.polls.has_origin.load(SeqCst).then(|| self.existing_origin())??;
-        Some(work(&origin))
+        self.polls.has_origin.load(SeqCst).then(|| self.with_existing_origin(work))?
+    }
+
+    #[cold]
+    fn with_existing_origin<R>(&self, work: impl FnOnce(&Origin) -> R) -> Option<R> {
+        self.existing_origin().map(|origin| work(&origin))
     }
 
     #[cold]
