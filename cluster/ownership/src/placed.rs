@@ -105,7 +105,7 @@ impl<A, M> Kind<A, M> {
     where
         A: Serialize + DeserializeOwned,
     {
-        Self { name, check: |it| check_value(it, &mut Vec::new()), types: PhantomData }
+        Self { name, check: check_value, types: PhantomData }
     }
 }
 

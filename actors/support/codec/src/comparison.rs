@@ -193,6 +193,11 @@ pub(crate) fn keeps_more(original: &str, one: &str, other: &str) -> bool {
     !changed(other).is_subset(&changed(one))
 }
 
+/// Returns whether a copy lacks any field of the original.
+pub(crate) fn lacks_field(original: &str, copy: &str) -> bool {
+    difference::between(&Node::parse(original), &Node::parse(copy)).iter().any(may_be_lost)
+}
+
 /// Returns whether the copy lacks a field, and has no [entry](crate::output::Style::shows_skipped) that stands for it.
 fn may_be_lost(difference: &Difference<'_>) -> bool {
     difference.missing.is_some() && difference.copy.parts.first().is_none_or(|it| it.name != "null")

@@ -98,7 +98,7 @@ use output::Output;
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::read_back::{check_names, check_value, keeps_more};
+    pub use crate::read_back::{check_names, check_value, damage_in_json, keeps_more};
 
     pub mod comparison {
         pub use crate::comparison::{Comparison, Difference, Edit, Edits, Node, grouped, tokens};

@@ -17,6 +17,8 @@ use super::{EncodeError, Limits, pass};
 /// The style in which the copies from two encodings are compared.
 const PACKED: Style = Style { omits_some: false, packs_bytes: true, shows_skipped: false };
 
+const WITH_SKIPPED: Style = Style { omits_some: false, packs_bytes: false, shows_skipped: true };
+
 const KEY_NEEDS_NAMES: &str = "its key would not be read as it was written; put a variant with serde's `skip` \
     last, and use no `tag`, `untagged` or `flatten` in a key";
 
@@ -47,27 +49,49 @@ pub fn check_names<T: Serialize + DeserializeOwned>(
 
 /// Fails if a message with this value would be refused as damaged. Other errors are left to its real encoding.
 ///
-/// It has no effect on a link. A plain value with known sites is only written, into the spare room of `buffer`.
-pub fn check_value<T: Serialize + DeserializeOwned>(
-    value: &T,
-    buffer: &mut Vec<u8>,
-) -> Result<(), EncodeError> {
+/// It has no effect on a link. A plain value with known sites is only written.
+pub fn check_value<T: Serialize + DeserializeOwned>(value: &T) -> Result<(), EncodeError> {
     if pass::is_trial() {
         return Ok(());
     }
     let reader = Some(Reader::of_message::<T>());
     let encoding = Encoding { write: &|_, to| value.serialize(to), reader, bytes_max: usize::MAX };
-    pass::trial(|| pass::one_message(|known| encoding.check_unless_plain(known, buffer)))
-        .unwrap_or(Ok(()))
+    pass::trial(|| pass::one_message(|known| encoding.check_unless_plain(known))).unwrap_or(Ok(()))
+}
+
+/// Describes the damage to a value that is sent as `json`. It has no effect on a link.
+///
+/// The receiver decides on a value that `read` rejects, because its version of the type may differ.
+pub fn damage_in_json<T: Serialize>(
+    value: &T,
+    json: &str,
+    read: fn(&str) -> Option<T>,
+    write: fn(&T) -> Option<String>,
+) -> Option<String> {
+    if pass::is_trial() {
+        return None;
+    }
+    // A copy is dropped outside these trials, so a message that its `Drop` sends is a real one.
+    let read = |json: &str| pass::trial(|| read(json))?;
+    let write = |value: &T| pass::trial(|| write(value))?;
+    contained::run(|| {
+        let copy = read(json)?;
+        let copier = |json: &str| read(json).and_then(|it| write(&it)).ok_or_else(rejected);
+        let damage = Comparison::new(json, &write(&copy)?, &copier)?.damage()?;
+        // JSON does not show which fields the type skips on purpose.
+        let original = transcript_of(value, Style::default())?;
+        let plain = transcript_of(&copy, Style::default())?;
+        let with_skipped = transcript_of(&copy, WITH_SKIPPED)?;
+        let only_skips = comparison::lacks_field(&original, &plain)
+            && !comparison::lacks_field(&original, &with_skipped);
+        (!only_skips).then_some(damage)
+    })
+    .ok()?
 }
 
 /// Returns whether the copy `one` has kept a part of the original that the copy `other` has changed.
 pub fn keeps_more<T: Serialize>(original: &T, one: &T, other: &T) -> bool {
-    let text = |value: &T| {
-        let encoding =
-            Encoding { write: &|_, to| value.serialize(to), reader: None, bytes_max: usize::MAX };
-        text_of(&pass::trial(|| encoding.write_names(1, PACKED))?.ok()?.bytes)
-    };
+    let text = |value| transcript_of(value, PACKED);
     let [Some(original), Some(one), Some(other)] = [original, one, other].map(text) else {
         return false;
     };
@@ -75,10 +99,11 @@ pub fn keeps_more<T: Serialize>(original: &T, one: &T, other: &T) -> bool {
 }
 
 impl Encoding<'_> {
-    fn check_unless_plain(&self, known: &Known, buffer: &mut Vec<u8>) -> Result<(), EncodeError> {
+    fn check_unless_plain(&self, known: &Known) -> Result<(), EncodeError> {
         let Some(reader) = self.reader else { return Ok(()) };
         let limits = Limits::default();
-        let mut output = Output::new(buffer, self.bytes_max, &limits);
+        let mut bytes = Vec::new();
+        let mut output = Output::new(&mut bytes, self.bytes_max, &limits);
         output.sites = Sites::new(known, reader.0 as usize);
         let is_written = (self.write)(None, Encoder::new(&mut output)).is_ok();
         if is_written && (output.sites.are_known() || !self.needs_names(&output)) {
@@ -178,7 +203,7 @@ impl Encoding<'_> {
             return Ok(());
         }
         // The type knows a field that it leaves out of the copy, so it has skipped that one on purpose.
-        let style = Style { shows_skipped: true, ..Style::default() };
+        let style = WITH_SKIPPED;
         match self.copy(named, style).and_then(|copy| self.damage(named, &copy.bytes, style)) {
             Some(damage) => Err(EncodeError::Unencodable(format!("it {damage}"))),
             None => Ok(()),
@@ -187,14 +212,14 @@ impl Encoding<'_> {
 
     fn damage(&self, named: &[u8], copy: &[u8], style: Style) -> Option<String> {
         let tokens = |bytes| after_mark(bytes, Limits::default()).map(|mut it| it.rest());
-        if tokens(named) == tokens(copy) {
+        if transcript::has_same_tokens(tokens(named)?, tokens(copy)?) {
             return None;
         }
         let copier = |text: &str| {
             let mut named = [&[ESCAPE], MARK].concat();
             transcript::restore(text, &mut named)
                 .and_then(|()| text_of(&self.copy(&named, style)?.bytes))
-                .ok_or_else(|| "the type rejects the text".to_owned())
+                .ok_or_else(rejected)
         };
         Comparison::new(&text_of(named)?, &text_of(copy)?, &copier)?.damage()
     }
@@ -229,6 +254,16 @@ impl Encoding<'_> {
         (self.write)(None, Encoder::new(&mut output))?;
         Ok(output.bytes() == plain)
     }
+}
+
+fn rejected() -> String {
+    "the type rejects the text".to_owned()
+}
+
+fn transcript_of<T: Serialize>(value: &T, style: Style) -> Option<String> {
+    let encoding =
+        Encoding { write: &|_, to| value.serialize(to), reader: None, bytes_max: usize::MAX };
+    text_of(&pass::trial(|| encoding.write_names(1, style))?.ok()?.bytes)
 }
 
 fn text_of(named: &[u8]) -> Option<String> {

@@ -67,7 +67,7 @@ impl<M: RemoteMessage> AnyMessage for M {
     }
 
     fn check_intact(&self) -> Result<(), EncodeError> {
-        check_value(self, &mut Vec::new())
+        check_value(self)
     }
 
     fn encode(&self) -> Result<Vec<u8>, String> {

@@ -7,6 +7,7 @@ use std::fmt::Write;
 
 use super::Node;
 use crate::Limits;
+use crate::hash::{mixed, place};
 use crate::input::Input;
 use crate::output::Output;
 use crate::token::{Token, tag};
@@ -22,6 +23,23 @@ pub(crate) fn of(mut input: Input<'_>) -> Option<String> {
     let mut text = String::new();
     read(&mut input, &mut text)?;
     Some(text)
+}
+
+/// Returns whether two values differ at most in the order of their tokens, as hash maps do. They need no transcripts.
+pub(crate) fn has_same_tokens(one: &[u8], other: &[u8]) -> bool {
+    one == other || (one.len() == other.len() && sum(one).is_some_and(|it| Some(it) == sum(other)))
+}
+
+/// Returns the sum of the hashes of all tokens.
+fn sum(tokens: &[u8]) -> Option<u64> {
+    let mut input = Input::new(tokens, Limits::default());
+    let mut sum = 0_u64;
+    while input.remaining() > 0 {
+        let start = input.rest();
+        Token::read(&mut input).ok()?;
+        sum = sum.wrapping_add(mixed(place(&start[..start.len() - input.remaining()])));
+    }
+    Some(sum)
 }
 
 /// Appends the tokens of a transcript.
