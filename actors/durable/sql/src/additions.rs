@@ -190,7 +190,7 @@ async fn index_events(database: &Database) {
 async fn add(database: &Database, lacks: Missing) -> Result<(), String> {
     match lacks {
         Missing::Migration(history) => history.migrate(database).await.map_err(|why| {
-            format!("{why}; open the store once as the owner of its tables, with write access")
+            format!("{why}; if this lasts, open the store once as the owner of its tables, with write access")
         }),
         Missing::Rights(names) => Err(format!("grant this role the use of {}", names.join(", "))),
         Missing::Indexes => indexes::build(database, MAIL).await,
