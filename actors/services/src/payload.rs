@@ -10,8 +10,7 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use thiserror::Error;
-use umbel_actors::codec::__private::check_value;
-use umbel_actors::codec::EncodeError;
+use umbel_actors::codec::__private::damage_in_json;
 use umbel_derive::DebugAsDisplay;
 
 use self::exact::RoundTrip;
@@ -39,15 +38,18 @@ enum Form {
 /// The checks of a value whose type can also be deserialized.
 struct Checks {
     round_trip: RoundTrip,
-    /// Fails if the type would read another value. It uses the spare room of the buffer.
-    intact: fn(&dyn Any, &mut Vec<u8>) -> Result<(), EncodeError>,
-    /// True if a link refuses a value for which `intact` fails.
+    damage: fn(&dyn Any, &[u8]) -> Option<String>,
+    /// True if a link refuses a value that would be damaged.
     is_enforced: bool,
 }
 
 impl Checks {
     const fn of<T: Serialize + DeserializeOwned + 'static>() -> Self {
-        Self { round_trip: exact::round_trip::<T>, intact: intact::<T>, is_enforced: true }
+        Self {
+            round_trip: exact::round_trip::<T>,
+            damage: |value, text| damage::<T>(value.downcast_ref()?, text),
+            is_enforced: true,
+        }
     }
 }
 
@@ -110,13 +112,10 @@ impl Payload {
         matches!(self.0, Form::Text(_))
     }
 
-    /// Describes how the value's own type would change it on another node. Uses the spare room of `buffer`.
-    pub(crate) fn damage(&self, buffer: &mut Vec<u8>) -> Option<String> {
+    /// Describes how the value's own type would change it on another node.
+    pub(crate) fn damage(&self) -> Option<String> {
         let Form::Typed(value, Some(checks)) = &self.0 else { return None };
-        match (checks.intact)(&**value as &dyn Any, buffer) {
-            Err(EncodeError::Unencodable(why)) => Some(why),
-            _ => None,
-        }
+        (checks.damage)(&**value as &dyn Any, &self.text().ok()?)
     }
 
     /// Creates a payload from a JSON value.
@@ -192,11 +191,11 @@ impl Payload {
     }
 }
 
-fn intact<T: Serialize + DeserializeOwned + 'static>(
-    value: &dyn Any,
-    buffer: &mut Vec<u8>,
-) -> Result<(), EncodeError> {
-    check_value(value.downcast_ref::<T>().expect("a payload has the checks of its type"), buffer)
+/// Describes how a value's own type would change it when it reads `text`, which is its JSON.
+pub(crate) fn damage<T: Serialize + DeserializeOwned>(value: &T, text: &[u8]) -> Option<String> {
+    let read = |json: &str| serde_json::from_str(json).ok();
+    let write = |value: &T| serde_json::to_string(value).ok();
+    damage_in_json(value, str::from_utf8(text).ok()?, read, write).map(|it| format!("it {it}"))
 }
 
 /// Returns a value as JSON, unless it would be read as another one.
@@ -230,9 +229,10 @@ impl Serialize for Payload {
         if let Form::Text(text) = &self.0 {
             return serializer.serialize_bytes(text);
         }
-        let mut text = self.text().map_err(S::Error::custom)?;
-        if let Form::Typed(_, Some(Checks { is_enforced: true, .. })) = &self.0
-            && let Some(why) = self.damage(&mut text)
+        let text = self.text().map_err(S::Error::custom)?;
+        if let Form::Typed(value, Some(checks)) = &self.0
+            && checks.is_enforced
+            && let Some(why) = (checks.damage)(&**value as &dyn Any, &text)
         {
             return Err(S::Error::custom(why));
         }

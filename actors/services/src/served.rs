@@ -16,10 +16,12 @@ use umbel_actors::methods::{
 };
 
 use crate::call::CallContext;
+use crate::compat;
 use crate::error::CallError;
 use crate::failure::Failure;
 use crate::host::ServiceHost;
 use crate::method::Method;
+use crate::payload::{damage, exact_text};
 use crate::service::{Handle, Methods, Service};
 use crate::services::{CallOptions, ServiceHandle};
 
@@ -182,7 +184,13 @@ pub(crate) fn failure<A: Interface, M: methods::Method<A, Returns: ServedReturns
     if let Some(failure) = any.downcast_ref::<Failure>() {
         return failure.clone();
     }
-    let answer = Failure::new(why.to_string()).with_details(&why);
+    let mut answer = Failure::new(why.to_string());
+    // An error that would be read as another one keeps only its text.
+    if let Some(json) = exact_text(&why)
+        && damage(&why, json.as_bytes()).is_none()
+    {
+        answer = answer.code(compat::code_of(&json));
+    }
     if !any.downcast_ref().is_none_or(ErrorChain::is_unexpected) {
         return answer;
     }

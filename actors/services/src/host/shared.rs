@@ -1,7 +1,7 @@
 //! State that all incarnations of a service share.
 
 use std::any::Any;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -16,6 +16,9 @@ use crate::figures::{Figures, Tally};
 use crate::payload::Payload;
 
 /// State that all incarnations of a service share.
+/// A service checks this many answers to other nodes, and then one in this many. Each check decodes a copy.
+const CHECKED_ANSWERS: u64 = 100;
+
 pub(crate) struct Shared {
     pub(crate) name: Arc<str>,
     pub(crate) options: HostOptions,
@@ -30,6 +33,7 @@ pub(crate) struct Shared {
     /// Notified when no request is waiting or running any more.
     idle: Notify,
     previous: Mutex<Option<UnfinishedTasks>>,
+    answers_to_other_nodes: AtomicU64,
     has_warned_of_damage: AtomicBool,
 }
 
@@ -46,14 +50,17 @@ impl Shared {
             health_changes: watch::Sender::new(()),
             idle: Notify::new(),
             previous: Mutex::new(None),
+            answers_to_other_nodes: AtomicU64::new(0),
             has_warned_of_damage: AtomicBool::new(false),
         }
     }
 
-    /// Warns of the first answer that a typed caller on another node would read as another value.
+    /// Warns once of an answer that a typed caller on another node would read as another value.
     pub(crate) fn warn_of_damage(&self, answer: &Payload) {
-        if !self.has_warned_of_damage.load(Ordering::Relaxed)
-            && let Some(why) = answer.damage(&mut Vec::new())
+        let number = self.answers_to_other_nodes.fetch_add(1, Ordering::Relaxed);
+        if (number < CHECKED_ANSWERS || number.is_multiple_of(CHECKED_ANSWERS))
+            && !self.has_warned_of_damage.load(Ordering::Relaxed)
+            && let Some(why) = answer.damage()
         {
             self.has_warned_of_damage.store(true, Ordering::Relaxed);
             tracing::warn!(

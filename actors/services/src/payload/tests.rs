@@ -260,3 +260,26 @@ fn a_field_that_is_only_written_is_sent() {
     }
     assert_eq!(sent(&Bill { total: Some(1) }), Ok(Bill { total: None }));
 }
+
+#[test]
+fn a_field_that_only_json_would_lose_is_refused_also_beside_a_skipped_one() {
+    /// In an `untagged` enum, serde reads no number from a key of JSON.
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Refund {
+        Partial { order: u8, lines: std::collections::BTreeMap<u8, u8> },
+        Whole { order: u8 },
+    }
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    struct Claim {
+        refund: Refund,
+        #[serde(skip_deserializing)]
+        id: u8,
+    }
+    let refund = Refund::Partial { order: 1, lines: [(2, 3)].into() };
+    let refused = sent(&refund).unwrap_err();
+    assert!(refused.contains("lose its field `lines`"), "{refused}");
+    let refused = sent(&Claim { refund, id: 4 }).unwrap_err();
+    assert!(refused.contains("lose its field `refund.lines`"), "{refused}");
+    sent(&Claim { refund: Refund::Whole { order: 1 }, id: 4 }).unwrap();
+}
