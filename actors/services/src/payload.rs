@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use thiserror::Error;
 use umbel_actors::codec::__private::damage_in_json;
+use umbel_actors::supervision::__private::contained;
 use umbel_derive::DebugAsDisplay;
 
 use self::exact::RoundTrip;
@@ -115,7 +116,7 @@ impl Payload {
     /// Describes how the value's own type would change it on another node.
     pub(crate) fn damage(&self) -> Option<String> {
         let Form::Typed(value, Some(checks)) = &self.0 else { return None };
-        (checks.damage)(&**value as &dyn Any, &self.text().ok()?)
+        (checks.damage)(&**value as &dyn Any, &contained::run(|| self.text()).ok()?.ok()?)
     }
 
     /// Creates a payload from a JSON value.

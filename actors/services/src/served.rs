@@ -21,7 +21,7 @@ use crate::error::CallError;
 use crate::failure::Failure;
 use crate::host::ServiceHost;
 use crate::method::Method;
-use crate::payload::{damage, exact_text};
+use crate::payload::damage;
 use crate::service::{Handle, Methods, Service};
 use crate::services::{CallOptions, ServiceHandle};
 
@@ -184,12 +184,15 @@ pub(crate) fn failure<A: Interface, M: methods::Method<A, Returns: ServedReturns
     if let Some(failure) = any.downcast_ref::<Failure>() {
         return failure.clone();
     }
-    let mut answer = Failure::new(why.to_string());
-    // An error that would be read as another one keeps only its text.
-    if let Some(json) = exact_text(&why)
-        && damage(&why, json.as_bytes()).is_none()
+    let answer = Failure::new(why.to_string()).with_details(&why);
+    // The details stay, because a caller may read them as JSON.
+    if let Some(json) = answer.code.as_deref().and_then(compat::details_in)
+        && let Some(why) = damage(&why, json.as_bytes())
     {
-        answer = answer.code(compat::code_of(&json));
+        tracing::warn!(
+            target: "umbel::service", interface = A::NAME, why,
+            "an error changes on its way to the caller, unless that reads it as JSON",
+        );
     }
     if !any.downcast_ref().is_none_or(ErrorChain::is_unexpected) {
         return answer;

@@ -15,10 +15,10 @@ use super::options::HostOptions;
 use crate::figures::{Figures, Tally};
 use crate::payload::Payload;
 
-/// State that all incarnations of a service share.
 /// A service checks this many answers to other nodes, and then one in this many. Each check decodes a copy.
 const CHECKED_ANSWERS: u64 = 100;
 
+/// State that all incarnations of a service share.
 pub(crate) struct Shared {
     pub(crate) name: Arc<str>,
     pub(crate) options: HostOptions,

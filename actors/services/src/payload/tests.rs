@@ -257,8 +257,15 @@ fn a_field_that_is_only_written_is_sent() {
     struct Bill {
         #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
         total: Option<u8>,
+        #[serde(skip_deserializing)]
+        cache: std::collections::BTreeMap<String, u8>,
     }
-    assert_eq!(sent(&Bill { total: Some(1) }), Ok(Bill { total: None }));
+    for cache in [[].into(), [("a".to_owned(), 2)].into()] {
+        assert_eq!(
+            sent(&Bill { total: Some(1), cache }),
+            Ok(Bill { total: None, cache: [].into() })
+        );
+    }
 }
 
 #[test]

@@ -193,9 +193,12 @@ pub(crate) fn keeps_more(original: &str, one: &str, other: &str) -> bool {
     !changed(other).is_subset(&changed(one))
 }
 
-/// Returns whether a copy lacks any field of the original.
-pub(crate) fn lacks_field(original: &str, copy: &str) -> bool {
-    difference::between(&Node::parse(original), &Node::parse(copy)).iter().any(may_be_lost)
+/// Returns the number of the original's fields that a copy lacks.
+pub(crate) fn missing_fields(original: &str, copy: &str) -> usize {
+    difference::between(&Node::parse(original), &Node::parse(copy))
+        .into_iter()
+        .filter(may_be_lost)
+        .count()
 }
 
 /// Returns whether the copy lacks a field, and has no [entry](crate::output::Style::shows_skipped) that stands for it.

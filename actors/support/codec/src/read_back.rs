@@ -78,13 +78,13 @@ pub fn damage_in_json<T: Serialize>(
         let copy = read(json)?;
         let copier = |json: &str| read(json).and_then(|it| write(&it)).ok_or_else(rejected);
         let damage = Comparison::new(json, &write(&copy)?, &copier)?.damage()?;
-        // JSON does not show which fields the type skips on purpose.
+        // In JSON, a field that the type skips on purpose looks lost. A value with such a field passes.
         let original = transcript_of(value, Style::default())?;
         let plain = transcript_of(&copy, Style::default())?;
         let with_skipped = transcript_of(&copy, WITH_SKIPPED)?;
-        let only_skips = comparison::lacks_field(&original, &plain)
-            && !comparison::lacks_field(&original, &with_skipped);
-        (!only_skips).then_some(damage)
+        let skips = comparison::missing_fields(&original, &with_skipped)
+            < comparison::missing_fields(&original, &plain);
+        (!skips).then_some(damage)
     })
     .ok()?
 }
