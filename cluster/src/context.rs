@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 use tokio::time::Instant;
 use umbel_actors::__private::deadlock::{self, Holders, Network, Wait};
 use umbel_actors::__private::owned::Locator;
@@ -96,6 +96,8 @@ pub(crate) struct NodeContext {
     pub(crate) lateness: watch::Sender<Option<Lateness>>,
     pub(crate) observer: OnceLock<Weak<Observer>>,
     pub(crate) owner: RwLock<Option<Weak<dyn Owner>>>,
+    /// The reason why the node's ownership has ended for good.
+    pub(crate) refusal: SetOnce<String>,
 }
 
 #[derive(Default)]
@@ -155,6 +157,7 @@ impl NodeContext {
             fences: Fences::default(),
             observer: OnceLock::new(),
             owner: RwLock::default(),
+            refusal: SetOnce::new(),
         });
         let network = Arc::downgrade(&context);
         deadlock::attach(&context.system, context.identity.node.as_str(), network);

@@ -141,7 +141,7 @@ pub use transport::{
 pub mod __private {
     pub use umbel_observe::__private::Lateness;
 
-    pub use crate::owner::{Account, Owner};
+    pub use crate::owner::{Account, Owner, refusal, refuse};
     pub use crate::runtimes::{RuntimeThread, Runtimes, run_on};
     pub use crate::simulation::Simulation;
     pub use crate::topics::Tap;

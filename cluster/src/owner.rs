@@ -39,6 +39,17 @@ pub trait Owner: Any + Send + Sync {
     fn ended(&self) -> BoxFuture<'_, ()>;
 }
 
+/// Records that a running node will never run owned actors again, so that its process ends.
+pub fn refuse(node: &Node, why: String) {
+    // The first reason counts.
+    let _ = node.context().refusal.set(why);
+}
+
+/// Waits until a node is [refused](refuse), and returns the reason.
+pub async fn refusal(node: &Node) -> String {
+    node.context().refusal.wait().await.clone()
+}
+
 #[doc(hidden)]
 impl Node {
     /// Sets the part of this node that runs owned actors.

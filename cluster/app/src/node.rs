@@ -5,6 +5,7 @@ mod slot;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use umbel_actors::storage::DirStorage;
 use umbel_cluster::{
@@ -145,8 +146,8 @@ async fn host(
 ) -> Result<(Node, Running), HostError> {
     if let Place::Isolated(_) = settings.place {
         let node = node.start().await?;
-        let running = without_signals(node.system().clone());
-        return Ok((node, running));
+        let running = isolated(node.clone(), settings.shutdown_within());
+        return Ok((node, Box::pin(running)));
     }
     let host = settings.host(node, files).start().await?;
     if let Some(address) = host.probes_address() {
@@ -161,6 +162,17 @@ async fn host(
         }
     };
     Ok((node, Box::pin(running)))
+}
+
+/// Waits for the end of a node without a host. Makes it leave if it is refused, as a host would.
+async fn isolated(node: Node, leave_within: Duration) -> Cause {
+    let why = tokio::select! {
+        biased;
+        cause = without_signals(node.system().clone()) => return cause,
+        why = umbel_cluster::__private::refusal(&node) => why,
+    };
+    node.leave(leave_within).await;
+    Cause::Aborted(HostError::Refused(why).to_string())
 }
 
 /// Returns a node on a network in memory, which no other node has.

@@ -45,6 +45,9 @@ pub enum HostError {
     /// A second signal arrived while the node was leaving. Its actors may still run.
     #[error("{0} arrived before the node had left; its unfinished work is lost")]
     Interrupted(Signal),
+    /// The node has left, because it cannot use its shared log. Contains the reason.
+    #[error("the node has left its cluster: {0}")]
+    Refused(String),
     /// The node has stopped without a signal or a request of an operator.
     #[error("the node has stopped, although no signal or operator asked for it; see its log")]
     Stopped,

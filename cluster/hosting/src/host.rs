@@ -70,8 +70,8 @@ impl Host {
     /// A program with a server of its own calls [`Host::serve`] instead.
     ///
     /// # Errors
-    /// Returns [`HostError::Interrupted`] at a second signal, and [`HostError::Stopped`] if the node
-    /// stops for another reason. The program should then exit with a failure.
+    /// Returns [`HostError::Interrupted`] at a second signal, [`HostError::Refused`] if the node has another
+    /// database than its cluster, and [`HostError::Stopped`] if it stops for another reason. The program should then exit with a failure.
     pub async fn run(self) -> Result<ShutdownReport, HostError> {
         self.server.is_running.send_replace(Some(false));
         self.until_left().await
@@ -179,9 +179,11 @@ async fn run_process(
     renewal: Option<Renewal>,
     server: Arc<Server>,
 ) -> Result<ShutdownReport, HostError> {
+    let node = process.node.clone();
     let work = async {
         tokio::select! {
-            () = server.failed.notified() => {}
+            () = server.failed.notified() => None,
+            why = umbel_cluster::__private::refusal(&node) => Some(HostError::Refused(why)),
             Some(never) = OptionFuture::from(renewal.map(Renewal::follow)) => match never {},
         }
     };
@@ -190,7 +192,10 @@ async fn run_process(
             tracing::info!(target: "umbel", %signal, "leaving the cluster");
             process.leave(&cause).await.map_err(HostError::Interrupted)
         }
-        Cause::Failed(()) => Ok(process.node.leave(process.leave_within).await),
+        Cause::Failed(error) => {
+            let report = node.leave(process.leave_within).await;
+            error.map_or(Ok(report), Err)
+        }
         Cause::Operator => Ok(process.node.system().final_report().await),
         Cause::Stopped => Err(HostError::Stopped),
     }

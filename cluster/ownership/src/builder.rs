@@ -221,6 +221,7 @@ impl OwnershipBuilder {
             };
             let links = Links::new(node.id().name, node.system().random());
             links.update(|status| status.format_max = self.format_max);
+            links.change(|roster| roster.checks_leaders = log.is_some());
             let handle = node.extend(links.clone()).await.map_err(|why| match why {
                 ExtendError::NameTaken(_) => StartError::AlreadyStarted,
                 _ => StartError::Stopping,

@@ -95,7 +95,7 @@ impl View for Owned {
             troubles.push(no_quorum(me, &outage));
         }
         for (name, database) in &self.shared.state.lock().runners.databases {
-            troubles.extend(database.refusal.lock().clone().map(|(_, evidence)| Trouble {
+            troubles.extend(database.refusal.lock().clone().map(|evidence| Trouble {
                 rule: "other_database",
                 blames_database: false,
                 title: format!("{me} takes no shards of {name}."),
@@ -105,6 +105,10 @@ impl View for Owned {
                 next: "Restart it with the URL of the cluster's database. If its URL is right, stop the nodes with the other database before that restart.",
             }));
         }
+        troubles.extend(links.read(|roster| {
+            let (leader, _) = roster.outsiders().find(|(_, it)| it.leads.is_some())?;
+            Some(other_leader(me, leader))
+        }));
         if links.leader.borrow().as_ref().is_none_or(|(leader, _)| leader.node == *me) {
             troubles.extend(old_format(&links.refused(), self.shared.format()));
         }
@@ -121,6 +125,19 @@ impl View for Owned {
             });
         }
         troubles
+    }
+}
+
+/// Describes a linked node that leads by another shared log.
+fn other_leader(me: &NodeName, leader: &NodeName) -> Trouble {
+    Trouble {
+        rule: "other_database",
+        blames_database: false,
+        title: format!("{me} ignores {leader} and its followers."),
+        cause: "Nodes with another database, or with a copy, have certificates for this cluster.",
+        evidence: format!("{leader} leads with another database than that of {me}."),
+        consequence: "Each side runs its own owned actors, but they share topics and services.",
+        next: "Stop the nodes with the wrong database. Give a staging cluster its own secret or authority.",
     }
 }
 
@@ -165,12 +182,13 @@ fn no_quorum(me: &NodeName, outage: &Outage) -> Trouble {
             "Restart it with the URL of the cluster's database.",
         ),
         Outage::Yielded(_) => ("The cluster had two quorums.", crate::voters::RESTART_ADVICE),
-        Outage::SharedLog(None) => (
+        Outage::SharedLog(None) | Outage::WriterAbsent(_) => (
             "This node is cut off from the leader, or the database has just gone back.",
             "Check the links of this node: `umbel links`. After a restore, wait for one lease.",
         ),
     };
-    let is_of_database = matches!(outage, Outage::SharedLog(_) | Outage::OtherLog(_));
+    let is_of_database =
+        matches!(outage, Outage::SharedLog(_) | Outage::WriterAbsent(_) | Outage::OtherLog(_));
     let of = if is_of_database { "" } else { " of the voters" };
     Trouble {
         rule: "no_quorum",

@@ -52,4 +52,8 @@ pub enum Safeguard {
     Lock,
     /// The work that an entity has started outside its turns ends before its shard moves, or checks the loan.
     LoanCheck,
+    /// A node follows only a leader whose write it has read in its own shared log.
+    OwnLog,
+    /// Only nodes that have followed a shared log count against a leader that still writes it.
+    OnlyMembers,
 }

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use umbel_actors::__private::owned::Locator;
 use umbel_actors::wire::ActorPath;
-use umbel_cluster::__private::{Account, Owner, run_on};
+use umbel_cluster::__private::{Account, Owner, refuse, run_on};
 use umbel_cluster::ExtensionHandle;
 use umbel_grants::Grants;
 
@@ -21,6 +21,7 @@ use crate::leader::voter::Voter;
 use crate::placed::trial;
 use crate::predecessor::{self, Lock};
 use crate::probe::Safeguard;
+use crate::table::client::Client;
 use crate::table::packet::Status;
 use crate::table::seeker;
 use crate::{lateness, leave, rival, session, supervised, suspicion, voters};
@@ -122,6 +123,12 @@ async fn keep(
             });
             shared.links.handle.write().take();
             shared.links.leader.send_replace(None);
+            // A start fails by itself.
+            if let Some(why) =
+                refusal.filter(|_| shared.log.as_ref().is_some_and(Client::has_started))
+            {
+                refuse(&shared.node, why);
+            }
             // Operators see the reason until the node stops.
             return stopped.await;
         }

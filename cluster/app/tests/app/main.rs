@@ -14,6 +14,8 @@ mod http_ends;
 mod http_paths;
 mod kinds;
 mod layers;
+#[cfg(unix)]
+mod outsiders;
 mod owned;
 mod presence;
 mod processes;

@@ -65,8 +65,8 @@ pub trait Marks: Send + Sync + 'static {
 pub(crate) struct Database {
     pub(crate) marks: Box<dyn Marks>,
     own: Mutex<Report>,
-    /// The time at which the last check has refused this node, and the reason.
-    pub(crate) refusal: Mutex<Option<(Instant, String)>>,
+    /// The reason why the last check has refused this node.
+    pub(crate) refusal: Mutex<Option<String>>,
     /// Held during a check, because a node reports only one stage.
     checking: tokio::sync::Mutex<()>,
 }
@@ -88,13 +88,6 @@ impl Shared {
     pub(crate) fn database(&self, kind: &Kind) -> Option<Arc<Database>> {
         let Kind::Entities(name, _) = kind else { return None };
         self.state.lock().runners.databases.get(name.as_str()).cloned()
-    }
-
-    /// Returns whether one of this node's databases has been refused for at least `time`.
-    pub(crate) fn is_refused_for(&self, time: Duration) -> bool {
-        let databases = &self.state.lock().runners.databases;
-        let mut refusals = databases.values().filter_map(|it| Some(it.refusal.lock().as_ref()?.0));
-        refusals.any(|since| since.elapsed() >= time)
     }
 }
 
@@ -207,7 +200,7 @@ impl Database {
                 let why = format!(
                     "node {node} has them in another database; give all nodes the same one"
                 );
-                *self.refusal.lock() = Some((Instant::now(), why.clone()));
+                *self.refusal.lock() = Some(why.clone());
                 self.own.lock().has_run = false;
                 Err(OwnershipError::invalid(DATABASE, why).into())
             }

@@ -7,6 +7,7 @@
 mod comparison;
 mod records;
 mod recovery;
+mod sides;
 mod watch;
 mod writer;
 
@@ -22,7 +23,9 @@ pub(crate) use self::writer::Writer;
 use crate::holding::shared::Shared;
 use crate::leader::{self, Log};
 use crate::log::shared::LogError;
+use crate::probe::Safeguard;
 use crate::table::client::Client;
+use crate::table::roster::Roster;
 
 /// The longest time between two writes of the leader. The other nodes read as often.
 const HEARTBEAT: Duration = Duration::from_millis(250);
@@ -63,6 +66,9 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
             Ok((stamp, head)) => {
                 if watch.has_moved(stamp) {
                     client.works();
+                    *client.writer.lock() = head.as_ref().map(|it| it.leader.clone());
+                } else if !watch.is_written() {
+                    *client.writer.lock() = None;
                 }
                 if let Some(head) = head.as_ref().filter(|it| Some(&it.leader) == gone.as_ref()) {
                     watch.suspect(head);
@@ -78,14 +84,16 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
                 } else if is_due
                     && comparison::covers(client, head.map_or(0, |it| it.index), newest)
                 {
-                    let Some(voter) = voter(shared) else { return };
+                    let Some(voter) = voter(shared) else {
+                        *client.writer.lock() = None;
+                        return;
+                    };
                     client.fails(format!("node {voter} uses voters, so no node leads by the log"));
                 }
             }
             Err(why) => {
                 client.fails(why);
-                // The leader needs its chance when the database returns.
-                watch = Watch::new(leader_timeout(shared));
+                watch.reset();
             }
         }
         let since = Instant::now();
@@ -107,7 +115,9 @@ fn candidate(shared: &Shared, index: u64, head: Option<&Head>) -> Candidate {
         (all_leave || !status.leaves()) && head.is_none_or(|head| head.leader != node.as_str())
     });
     let rank = if links.own().leaves() && !all_leave { usize::MAX } else { precedes.count() };
-    Candidate { index, reach: present.len(), has_leader, rank }
+    let counts_strangers = shared.omits(Safeguard::OnlyMembers);
+    let reach = if counts_strangers { present.len() } else { links.read(Roster::reach) };
+    Candidate { index, reach, has_leader, rank }
 }
 
 /// Returns a node that was started with voters. Two leaders would grant the same names.
@@ -123,6 +133,8 @@ async fn lead(shared: &Shared, client: &Client, has_resigned: &mut bool) -> Resu
         return Ok(());
     }
     recovery::run(shared, &mut pen, &mut table).await?;
+    // The leader's first command begins its epoch.
+    pen.head.epoch = Some(table.grants.index() + 1);
     let (writer, jobs) = Writer::new(table, leader_timeout(shared));
     let resigns = || {
         let is_due = shared.links.own().leaves() && has_successor(shared);

@@ -21,8 +21,10 @@ pub(crate) struct Client {
     created: Instant,
     /// Maximum time for which a starting node lets other nodes lead first.
     listening_max: Duration,
-    /// Since when this node misses the writes of a leader, and the reason to give if it is refused.
-    pub(crate) difference: Mutex<Option<(Instant, String)>>,
+    /// The reason to give if this node is refused, once it has missed the writes of a leader and has found no other's.
+    pub(crate) difference: Mutex<Option<String>>,
+    /// The other node that writes the log, as far as this node has read.
+    pub(crate) writer: Mutex<Option<String>>,
     pub(crate) comparison: watch::Sender<Comparison>,
     has_started: AtomicBool,
 }
@@ -43,7 +45,7 @@ pub(crate) enum Comparison {
 impl Client {
     /// Creates the client. A call on a silent connection can be repeated within the lease.
     pub(crate) fn new(log: Box<dyn SharedLog>, lease: Duration, listening_max: Duration) -> Self {
-        let (failure, went_back, difference, comparison, has_started) = Default::default();
+        let (failure, went_back, difference, writer, comparison, has_started) = Default::default();
         Self {
             log,
             within: (lease / 2).max(Duration::from_secs(2)),
@@ -52,6 +54,7 @@ impl Client {
             created: Instant::now(),
             listening_max,
             difference,
+            writer,
             comparison,
             has_started,
         }
@@ -90,16 +93,31 @@ impl Client {
     pub(crate) fn outage(&self) -> Outage {
         let failure = self.failure.lock().clone();
         match (failure, self.difference.lock().clone()) {
-            (None, Some((_, why))) => Outage::OtherLog(format!(
+            (None, Some(why)) => Outage::OtherLog(format!(
                 "at the last comparison, {why}; if that node has stopped and this node's URL is right, restart this node"
             )),
+            (None, None) => {
+                self.writer.lock().clone().map_or(Outage::SharedLog(None), Outage::WriterAbsent)
+            }
             (failure, _) => Outage::SharedLog(failure),
         }
     }
 
     /// Records an outcome, unless a more definite one is known.
     pub(crate) fn conclude(&self, outcome: Comparison) {
-        self.comparison.send_modify(|known| *known = outcome.max(std::mem::take(known)));
+        self.comparison.send_if_modified(|known| {
+            let is_news = outcome > *known;
+            if is_news {
+                *known = outcome;
+            }
+            is_news
+        });
+    }
+
+    /// Records that this node leads, or has read a write of its leader. The absence of a leader ends no difference.
+    pub(crate) fn confirm(&self) {
+        *self.difference.lock() = None;
+        self.conclude(Comparison::Same);
     }
 
     /// Fails the start of this node. A running node keeps trying, so that a repair needs no restart.

@@ -106,6 +106,17 @@ impl Links {
         look(&self.roster.lock())
     }
 
+    /// Changes the nodes that this one may follow or ignores. Notifies only if that has an effect.
+    pub(crate) fn change(&self, change: impl FnOnce(&mut Roster)) {
+        let mut roster = self.roster.lock();
+        let view = |it: &Roster| (it.followed(), it.outsiders().count());
+        let before = view(&roster);
+        change(&mut roster);
+        if view(&roster) != before {
+            self.choose_leader(&mut roster);
+        }
+    }
+
     /// Returns the status of this node.
     pub(crate) fn own(&self) -> Status {
         self.roster.lock().own.clone()
@@ -368,6 +379,8 @@ impl Links {
                         .map_err(|_| PacketError::Full);
                 }
             }
+            Packet::Update { .. }
+                if self.read(|it| it.outsiders().any(|(node, _)| *node == from.node)) => {}
             Packet::Update { group, update } => {
                 if let Some(follower) = &self.receivers.read().follower {
                     return follower.try_send((group, update)).map_err(|_| PacketError::Full);

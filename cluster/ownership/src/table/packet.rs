@@ -212,7 +212,7 @@ pub(crate) enum Absence {
 }
 
 /// The time in which one node leads a group. Its number is [`Grants::reign`](umbel_grants::Grants::reign).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct LeaderEpoch {
     /// The id of the group: the time at which it was formed, in microseconds.
     pub(crate) group: u64,

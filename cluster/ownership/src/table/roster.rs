@@ -1,5 +1,7 @@
 //! A node's knowledge of the other nodes, and its choice of the leader and of the path to it.
 
+mod belonging;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,6 +11,7 @@ use tokio::time::Instant;
 use umbel_grants::SESSIONS_MAX;
 use umbel_protocol::{NodeId, NodeName};
 
+pub(crate) use self::belonging::Leadership;
 use crate::table::compat::AUTOMATIC_FORMAT_MAX;
 use crate::table::packet::{Absence, LeaderEpoch, Path, Status};
 
@@ -25,6 +28,11 @@ pub(crate) struct Roster {
     /// The linked nodes that can carry packets.
     pub(crate) linked: BTreeMap<NodeName, NodeId>,
     heard: BTreeMap<NodeName, (Instant, Status)>,
+    /// The nodes that have another shared log. They are heard, and count as absent.
+    outsiders: BTreeMap<NodeName, (Instant, Status)>,
+    /// True if this node has a shared log, and so follows only the leader that it has accepted.
+    pub(crate) checks_leaders: bool,
+    accepted: Option<Leadership>,
     /// The nodes that have been heard on their current link, even if they are silent now.
     once_heard: BTreeSet<NodeName>,
     /// The time of the last status of each node that lacks the format of the table. These nodes count as absent.
@@ -60,6 +68,8 @@ pub(crate) enum Outage {
     NoLeader,
     /// The cluster has no voters. Contains the failure of this node's calls of the database.
     SharedLog(Option<String>),
+    /// This node does not hear the node that writes its shared log.
+    WriterAbsent(String),
     /// This node's log lacks the writes of the last leader that it has asked.
     OtherLog(String),
     /// This node has given up its group for the one that this leader has.
@@ -76,6 +86,9 @@ impl Roster {
             own,
             linked,
             heard,
+            outsiders: BTreeMap::new(),
+            checks_leaders: false,
+            accepted: None,
             once_heard,
             refused,
             lost,
@@ -140,6 +153,9 @@ impl Roster {
 
     /// Records the status of a linked node. Returns its previous one.
     pub(crate) fn hear(&mut self, now: Instant, node: NodeName, status: Status) -> Option<Status> {
+        if let Some(outsider) = self.outsiders.get_mut(&node) {
+            return Some(std::mem::replace(outsider, (now, status)).1);
+        }
         let known = self.recovery.into_iter().chain(status.recovery);
         self.recovery = known.max_by_key(|it| it.number);
         self.own.is_new &= status.format_max >= AUTOMATIC_FORMAT_MAX;
@@ -176,6 +192,7 @@ impl Roster {
         if self.linked.get(&peer.name) == Some(peer) {
             self.linked.remove(&peer.name);
             self.heard.remove(&peer.name);
+            self.outsiders.remove(&peer.name);
             self.once_heard.remove(&peer.name);
             self.refused.remove(&peer.name);
             self.lose(peer.clone());
@@ -189,6 +206,7 @@ impl Roster {
         let silent: Vec<_> =
             silent.filter_map(|(node, _)| self.linked.get(&node).cloned()).collect();
         silent.into_iter().for_each(|node| self.lose(node));
+        self.outsiders.retain(|_, (at, _)| now - *at < SILENCE_MAX);
         self.refused.retain(|_, at| now - *at < SILENCE_MAX);
         self.detour.take_if(|it| now - it.at >= SILENCE_MAX);
     }
@@ -223,7 +241,9 @@ impl Roster {
             self.rank(&it.status)
                 .map(|leader_epoch| (leader_epoch, it.round, it.path.via.is_none(), is_used))
         };
-        if rank(&finding) > self.best.as_ref().and_then(rank) {
+        if !self.outsiders.contains_key(&finding.path.node)
+            && rank(&finding) > self.best.as_ref().and_then(rank)
+        {
             self.best = Some(finding);
         }
     }
@@ -247,6 +267,7 @@ impl Roster {
         // A leader can be heard although it hears nothing, so the detour wins within a leader epoch.
         let (_, (node, via, status)) = direct
             .chain(detour)
+            .filter(|(node, _, status)| self.may_follow(node, status))
             .filter_map(|it| Some(((self.rank(it.2)?, it.1.is_some()), it)))
             .max_by_key(|(rank, _)| *rank)?;
         Some((Path { node: node.clone(), via: via.cloned() }, status))
@@ -318,6 +339,11 @@ impl fmt::Display for Outage {
             Self::SharedLog(Some(why)) | Self::OtherLog(why) => {
                 write!(f, "no use of the shared log ({why})")
             }
+            Self::WriterAbsent(leader) => write!(
+                f,
+                "no link with a node that leads by the shared log: {leader} does, so check the path \
+                 to it, and that both have the same authority"
+            ),
             Self::SharedLog(None) => {
                 f.write_str("no link with a node that leads by the shared log")
             }

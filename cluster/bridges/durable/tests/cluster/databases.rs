@@ -1,5 +1,7 @@
 //! Nodes that do not share their database.
 
+mod outsiders;
+
 use std::time::Duration;
 
 use futures_util::future::join_all;

@@ -274,6 +274,20 @@ async fn a_log_of_version_2_opens_with_its_rows_and_its_settings() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_node_that_takes_a_log_over_records_its_epoch_and_the_nodes_that_it_replaces() {
+    let cluster = Cluster::with(serde_json::from_str(FIXTURE).unwrap());
+    let index = cluster.records()["head"]["index"].as_u64().unwrap();
+    let x = cluster.member("x", None).await;
+    assert_eq!(cluster.records()["head"]["epoch"], index + 1);
+    let replaced = cluster.records()["head"]["replaced"].clone();
+    assert!(matches!(&replaced.as_array().unwrap()[..], [Value::String(a)] if a.starts_with("a#")));
+    // A follower that succeeds its leader replaces no node.
+    let _y = cluster.member("y", Some("x")).await;
+    x.node.leave(30 * SECOND).await;
+    assert!(cluster.leader() == "y" && cluster.records()["head"]["replaced"] == replaced);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_operator_pauses_balancing_and_raises_the_format_without_voters() {
     let cluster = Cluster::default();
     let identity = Identity::new("shop".parse().unwrap(), "a".parse().unwrap());

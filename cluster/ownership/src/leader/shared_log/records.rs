@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel_grants::FORMAT_MAX;
+use umbel_protocol::NodeId;
 
 use crate::holding::shared::Shared;
 use crate::log::quorum::Table;
@@ -17,6 +18,7 @@ use crate::log::quorum::format::version_of;
 use crate::log::shared::{LogError, Write};
 use crate::table::client::Client;
 use crate::table::replicated::Replicated;
+use crate::table::roster::{Leadership, Roster};
 
 const HEAD: &str = "head";
 const TABLE: &str = "table";
@@ -30,6 +32,9 @@ const BYTES_MAX: usize = 1 << 20;
 /// Number of failed calls after which a node gives up the reading of a log that it has claimed.
 const FAILURES_MAX: usize = 8;
 
+/// Maximum number of nodes that a head lists as replaced.
+const REPLACED_MAX: usize = 16;
+
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The record that each write replaces.
@@ -41,7 +46,13 @@ pub(super) struct Head {
     /// The stamp of the write. The log has another one after a claim.
     pub(super) stamp: i64,
     pub(super) leader: String,
-    /// The number of nodes that the leader hears, with itself.
+    /// The number of the leader's epoch. Release 0.1.1 does not write it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) epoch: Option<u64>,
+    /// The incarnations that had sessions when a node without a table claimed the log, the latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) replaced: Vec<String>,
+    /// The number of the group's nodes that the leader hears, with itself.
     pub(super) reach: usize,
     /// True if the leader has resigned.
     pub(super) is_vacant: bool,
@@ -75,6 +86,16 @@ impl Head {
         Ok((found.stamp, head.inspect_err(|why| client.cannot_read(why))?))
     }
 
+    /// Returns whether this leader has written the head. A node on a copy can have the name of another.
+    pub(super) fn is_of(&self, leader: &Leadership) -> bool {
+        self.leader == leader.node.as_str() && self.epoch.is_none_or(|it| it == leader.epoch.number)
+    }
+
+    /// Returns whether the log was taken over as abandoned, while this incarnation had a session in it.
+    pub(super) fn has_replaced(&self, node: &NodeId) -> bool {
+        self.replaced.contains(&node.to_string())
+    }
+
     fn parse(shared: &Shared, json: &str) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Versioned {
@@ -86,7 +107,8 @@ impl Head {
         }
         match parse::<Self>(json)? {
             head if head.cluster != shared.node.cluster().as_str() => Err(format!(
-                "the log belongs to cluster {}: use another database, or certificates of that cluster",
+                "the log belongs to cluster {}: check the database's URL; if this is a copy for another \
+                 cluster, delete the rows of the kind '$umbel/ownership' from its table umbel_state",
                 head.cluster
             )),
             head if head.batches > BATCHES_MAX => Err(damaged("it has too many batches")),
@@ -108,15 +130,22 @@ impl<'a> Pen<'a> {
         }
         let head = read_all(client, stamp, vec![HEAD.into()]).await?.into_iter().flatten().next();
         let head = head.map(|json| Head::parse(shared, &json)).transpose();
-        let Head { index, batches, .. } = head.map_err(LogError::Failed)?.unwrap_or_default();
+        let Head { index, batches, mut replaced, .. } =
+            head.map_err(LogError::Failed)?.unwrap_or_default();
         let keys = [TABLE.into()].into_iter().chain((0..batches).map(batch));
         let records = read_all(client, stamp, keys.collect()).await?;
         let table = replay(&records)
             .inspect_err(|why| client.cannot_read(why))
             .map_err(LogError::Failed)?;
+        if shared.index() == 0 {
+            let sessions = table.grants.sessions().values().filter(|it| !it.is_clerk());
+            replaced.splice(..0, sessions.map(|it| it.enrolment.node.to_string()));
+            replaced.truncate(REPLACED_MAX);
+        }
         let (cluster, leader) = (shared.node.cluster().to_string(), shared.links.me.to_string());
         let format = table.grants.format();
-        let head = Head { format, cluster, stamp, leader, index, batches, ..Head::default() };
+        let head =
+            Head { format, cluster, stamp, leader, replaced, index, batches, ..Head::default() };
         let used: usize = records.iter().skip(1).flatten().map(|it| it.len()).sum();
         Ok((Self { shared, client, head, room_bytes: BYTES_MAX.saturating_sub(used) }, table))
     }
@@ -169,7 +198,7 @@ impl<'a> Pen<'a> {
     /// Repeats a write until it succeeds or is fenced.
     async fn write(&mut self, mut records: Vec<(Arc<str>, Arc<str>)>) -> Result<(), LogError> {
         let (old, new) = (self.head.stamp, self.shared.node.system().random().cast_signed());
-        (self.head.stamp, self.head.reach) = (new, self.shared.links.present().len());
+        (self.head.stamp, self.head.reach) = (new, self.shared.links.read(Roster::reach).max(1));
         records.push((HEAD.into(), print(&self.head)));
         let write = Write { old, new, records };
         loop {

@@ -5,13 +5,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use umbel_grants::{Command, Grants};
 
+use super::comparison::is_member;
 use super::records::Pen;
 use super::{HEARTBEAT, LogError};
 use crate::holding::shared::Shared;
 use crate::table::replicated::Replicated;
 use crate::voters::floor_above;
 
-/// Returns at once unless a node has seen a later table than the log's.
+/// Returns at once unless a member has seen a later table than the log's.
 ///
 /// The log then lacks grants that nodes may still act under. So this waits until all leases have ended,
 /// and continues the newest table at an index that no epoch has had.
@@ -20,7 +21,15 @@ pub(super) async fn run(
     pen: &mut Pen<'_>,
     table: &mut Replicated,
 ) -> Result<(), LogError> {
-    let (own, present) = (shared.state.lock().table.clone(), shared.links.present());
+    let (own, mut present) = (shared.state.lock().table.clone(), shared.links.present());
+    // A node without a table cannot know the members, and disturbs none of them.
+    if own.index() > 0 {
+        let linked = shared.links.read(|roster| roster.linked.clone());
+        present.retain(|name, status| {
+            let has = |it| linked.get(name).is_some_and(|node| is_member(it, node, status));
+            has(&own) || has(&table.grants)
+        });
+    }
     let announced = present.values().map(|status| status.index);
     let newest = announced.fold(own.index().max(pen.head.index), u64::max);
     let stored = table.grants.index();
@@ -43,7 +52,7 @@ pub(super) async fn run(
         sleep(HEARTBEAT).await;
         pen.touch().await?;
     }
-    let group = present.values().find_map(|status| status.group);
+    let group = shared.links.own().group.or(present.values().find_map(|status| status.group));
     *table = Replicated::default();
     table.grants = continued(grants, floor_above(newest, shared.node.system()), group);
     pen.replace(table).await

@@ -23,13 +23,15 @@ pub(super) struct Watch {
     claims: u32,
     /// The last write of a leader that is gone.
     abandoned: Option<i64>,
+    /// True if the last write that this node has seen happen was that of a leader with followers.
+    has_followers: bool,
 }
 
 /// The node that watches.
 pub(super) struct Candidate {
     /// The index of its copy of the table, before the read.
     pub(super) index: u64,
-    /// The number of nodes that it hears, with itself.
+    /// The number of its group's nodes that it hears, with itself. It is zero if the node has never followed a leader.
     pub(super) reach: usize,
     pub(super) has_leader: bool,
     /// The number of candidates before it.
@@ -45,7 +47,18 @@ impl Watch {
             invited: None,
             claims: 0,
             abandoned: None,
+            has_followers: false,
         }
+    }
+
+    /// Begins anew after a failed read, because the leader needs its chance when the database returns.
+    pub(super) fn reset(&mut self) {
+        *self = Self { has_followers: self.has_followers, ..Self::new(self.leader_timeout) };
+    }
+
+    /// Returns whether a leader has written so recently that no candidate may replace it.
+    pub(super) fn is_written(&self) -> bool {
+        self.still < self.leader_timeout
     }
 
     /// Returns whether a node has written since the last observation.
@@ -80,6 +93,9 @@ impl Watch {
         candidate: &Candidate,
     ) -> bool {
         let head = head.filter(|head| Some(head.stamp) == stamp);
+        if let Some(head) = head.filter(|_| self.has_moved(stamp)) {
+            self.has_followers = head.reach > 1;
+        }
         if std::mem::replace(&mut self.stamp, stamp) == stamp {
             self.still += pause;
         } else {
@@ -101,7 +117,9 @@ impl Watch {
             Some(_) => None,
         };
         self.invited = grace.map(|_| self.invited.map_or(Duration::ZERO, |time| time + pause));
-        let turn = STAGGER * candidate.rank.min(RANKS) as u32;
+        // The followers go first. A stranger that leads could not reach them, and they would lose their leases.
+        let followers = if self.has_followers && candidate.reach == 0 { RANKS + 1 } else { 0 };
+        let turn = STAGGER * (followers + candidate.rank.min(RANKS)) as u32;
         self.still >= self.stillness_max() + turn
             || self.invited.zip(grace).is_some_and(|(invited, grace)| invited >= grace + turn)
     }

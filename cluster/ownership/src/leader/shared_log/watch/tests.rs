@@ -61,3 +61,19 @@ fn the_log_of_a_suspected_leader_is_claimed_at_once_only_by_a_majority_and_never
     };
     assert_eq!([after(2, 1), after(1, 1), after(2, 2)], [Some(0), Some(2), None]);
 }
+
+#[test]
+fn a_node_outside_the_group_never_takes_the_log_from_a_leader_that_writes() {
+    let stranger = Candidate { index: 0, reach: 0, has_leader: false, rank: 0 };
+    assert_eq!(claims_after(&stranger, |read| (read, Head { reach: 1, ..head(read) })), None);
+}
+
+#[test]
+fn a_node_outside_the_group_waits_for_the_followers_of_a_leader_that_it_has_seen_write() {
+    let stranger = Candidate { index: 0, reach: 0, has_leader: false, rank: 0 };
+    let after = |writes: i64, reach| {
+        let seen = |read: i64| (read.min(writes), Head { reach, ..head(read.min(writes)) });
+        claims_after(&stranger, seen).map(|read| read - writes)
+    };
+    assert_eq!([after(3, 3), after(3, 1), after(0, 3)], [Some(18), Some(8), Some(8)]);
+}
