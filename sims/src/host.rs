@@ -267,6 +267,6 @@ impl Buggify for Points {
     }
 }
 
-fn address(machine: usize) -> String {
+pub(crate) fn address(machine: usize) -> String {
     format!("10.0.0.{machine}:7400")
 }

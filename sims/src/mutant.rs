@@ -223,6 +223,10 @@ pub enum Mutant {
     LoadsTwice,
     /// A turn gets the decoded state of another text.
     StaleValue,
+    /// A node follows a leader without reading its write in the shared log.
+    FollowsCopy,
+    /// Nodes that have never been members count against a leader that still writes.
+    StrangersDepose,
 }
 
 impl Mutant {
@@ -368,6 +372,9 @@ impl Mutant {
         Self::StaleValue,
     ];
 
+    /// The bugs by which outsiders stop a cluster.
+    pub const OF_OUTSIDERS: [Self; 2] = [Self::FollowsCopy, Self::StrangersDepose];
+
     /// The unsafe shortcuts of a failover.
     pub const OF_FAILOVER: [Self; 4] =
         [Self::RevokesLeased, Self::TrustsIncarnation, Self::ClaimsUnchecked, Self::OutlastsLoan];
@@ -454,6 +461,7 @@ impl Mutant {
             Self::SortsById => "mail-in-order",
             Self::ReceiptLater | Self::MissesOwnReceipt => "once-per-id",
             Self::UnknownAsRefused => "errors-true",
+            Self::FollowsCopy | Self::StrangersDepose => "members-serve",
             Self::SkipsMissed | Self::FiresForgotten => "reminders-fire",
             Self::RevokesLeased | Self::TrustsIncarnation | Self::OutlastsLoan => "effects-apart",
             Self::ClaimsUnchecked => "no-fight",

@@ -19,6 +19,8 @@ mod network;
 #[cfg(feature = "command")]
 mod operations;
 #[cfg(feature = "command")]
+mod outsiders;
+#[cfg(feature = "command")]
 pub(crate) mod ownership;
 #[cfg(feature = "command")]
 pub(crate) mod services;
@@ -122,6 +124,12 @@ pub fn scenarios() -> Vec<Scenario> {
             name: ownership::DISKLESS,
             about: "the same application with a shared log instead of voters; five faults, three of the store",
             kind: Kind::of(ownership::diskless, Mutant::OF_DISKLESS),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: outsiders::NAME,
+            about: "two nodes serve while three others start on a copy of their database, or on the same one without a path",
+            kind: Kind::of(outsiders::world, &Mutant::OF_OUTSIDERS),
         },
         #[cfg(feature = "command")]
         Scenario {

@@ -55,6 +55,14 @@ impl SimStore {
         self.shared.store().data.forbidden_event = Some(json);
     }
 
+    /// Returns another database with the present content of this one.
+    #[cfg(feature = "command")]
+    pub(crate) fn copy(&self) -> umbel_durable::MemoryStore {
+        let copy = umbel_durable::MemoryStore::new();
+        *copy.tables() = self.shared.store().data.tables().clone();
+        copy
+    }
+
     /// Lets some calls take so long that several others overtake them.
     #[cfg(feature = "command")]
     pub(crate) fn make_uneven(&self) {

@@ -51,8 +51,9 @@ struct Story {
 #[derive(Default)]
 struct Original(Option<Arc<dyn Storage>>);
 
+/// The probe that leaves out the safeguard of a mutant.
 #[derive(Debug)]
-struct Planted(Option<Mutant>);
+pub(super) struct Planted(pub(super) Option<Mutant>);
 
 /// Returns a world with one fault, which the seed modulo 5 selects. Odd seeds have a shared log, unless the fault needs disks.
 pub(super) fn world(seed: u64) -> World {
@@ -253,6 +254,8 @@ impl Probe for Planted {
         matches!(
             (safeguard, self.0),
             (Safeguard::Lock, Some(Mutant::TrustsIncarnation))
+                | (Safeguard::OwnLog, Some(Mutant::FollowsCopy))
+                | (Safeguard::OnlyMembers, Some(Mutant::StrangersDepose))
                 | (Safeguard::LoanCheck, Some(Mutant::OutlastsLoan))
         )
     }

@@ -163,6 +163,15 @@ fn every_mutant_of_feeds_is_caught_by_its_invariant() {
     }
 }
 
+#[cfg(feature = "command")]
+#[test]
+fn every_mutant_that_lets_outsiders_stop_a_cluster_is_caught_by_its_invariant() {
+    if !crate::sweep::is_optimized() {
+        return;
+    }
+    all_are_caught("outsiders", &umbel_sims::__private::Mutant::OF_OUTSIDERS);
+}
+
 /// Runs only the seeds with a partition, a pause or a second process.
 #[cfg(feature = "command")]
 #[test]
