@@ -146,9 +146,6 @@ impl<'a> Examination<'a> {
     /// Compares. A node whose database is silent follows a member meanwhile, so that it keeps its lease.
     async fn compare_or_trust(&self, path: &Path) -> Outcome {
         let Self { shared, client, leader, .. } = self;
-        if shared.omits(Safeguard::OwnLog) {
-            return Outcome::Same;
-        }
         if voter(shared).is_some() {
             return Outcome::Impossible;
         }
@@ -183,6 +180,7 @@ impl<'a> Examination<'a> {
                 _ if stamp != before && head.as_ref().is_some_and(is_written) => {
                     return Outcome::Same;
                 }
+                Ok(Answer::Done(_)) if shared.omits(Safeguard::OwnLog) => return Outcome::Same,
                 Ok(Answer::Done(_)) => return Outcome::Differs(head),
                 Ok(_) => return Outcome::Open,
                 Err(_) => {}
