@@ -71,7 +71,8 @@ impl Host {
     ///
     /// # Errors
     /// Returns [`HostError::Interrupted`] at a second signal, [`HostError::Refused`] if the node has another
-    /// database than its cluster, and [`HostError::Stopped`] if it stops for another reason. The program should then exit with a failure.
+    /// database than its cluster, and [`HostError::Stopped`] if it stops for another reason. The program
+    /// should then exit with a failure.
     pub async fn run(self) -> Result<ShutdownReport, HostError> {
         self.server.is_running.send_replace(Some(false));
         self.until_left().await

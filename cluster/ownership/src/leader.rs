@@ -198,7 +198,7 @@ impl Leader<'_> {
 
     /// Returns the newest index, after the leadership has been confirmed. Renews a session at it.
     async fn confirm(&self, session: Option<SessionId>) -> Answer {
-        if !self.log.confirm().await {
+        if !self.log.confirm(session).await {
             return Answer::NotExecuted;
         }
         self.log.read(|Replicated { grants, .. }| {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use umbel_grants::SessionId;
+
 use crate::leader::shared_log::Writer;
 use crate::log::quorum::{Quorum, Undecided};
 use crate::table::links::Links;
@@ -23,11 +25,11 @@ impl Log {
         }
     }
 
-    /// Returns whether this node is proved to lead, by a check that began after the call.
-    pub(super) async fn confirm(&self) -> bool {
+    /// Returns whether this node is proved to lead, by a check that began after the call. `session` asks for it.
+    pub(super) async fn confirm(&self, session: Option<SessionId>) -> bool {
         match self {
             Self::Voters(quorum) => quorum.confirm().await.is_ok(),
-            Self::Shared(writer) => writer.confirm().await,
+            Self::Shared(writer) => writer.confirm(session).await,
         }
     }
 

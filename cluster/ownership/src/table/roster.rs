@@ -33,6 +33,8 @@ pub(crate) struct Roster {
     /// True if this node has a shared log, and so follows only the leader that it has accepted.
     pub(crate) checks_leaders: bool,
     accepted: Option<Leadership>,
+    /// True if this node could not check the accepted leader.
+    is_unchecked: bool,
     /// The nodes that have been heard on their current link, even if they are silent now.
     once_heard: BTreeSet<NodeName>,
     /// The time of the last status of each node that lacks the format of the table. These nodes count as absent.
@@ -89,6 +91,7 @@ impl Roster {
             outsiders: BTreeMap::new(),
             checks_leaders: false,
             accepted: None,
+            is_unchecked: false,
             once_heard,
             refused,
             lost,

@@ -288,6 +288,19 @@ async fn a_new_node_that_takes_a_log_over_records_its_epoch_and_the_nodes_that_i
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_renews_its_lease_is_not_listed_as_replaced() {
+    let cluster = Cluster::default();
+    let a = cluster.member("a", None).await;
+    // The head of a claimer that has taken the running node for dead.
+    let mut records = cluster.records();
+    let listed = [a.node.id().to_string(), "dead#1".to_owned()];
+    records.get_mut("head").unwrap()["replaced"] = listed.to_vec().into();
+    *cluster.store.tables() = Cluster::with(records).store.tables().clone();
+    sleep(20 * SECOND).await;
+    assert_eq!(cluster.records()["head"]["replaced"], Value::from(["dead#1"]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_operator_pauses_balancing_and_raises_the_format_without_voters() {
     let cluster = Cluster::default();
     let identity = Identity::new("shop".parse().unwrap(), "a".parse().unwrap());

@@ -21,7 +21,7 @@ use crate::holding::shared::Shared;
 use crate::probe::Safeguard;
 use crate::table::client::{Client, Comparison};
 use crate::table::packet::{Answer, Path, Request, Status};
-use crate::table::roster::Leadership;
+use crate::table::roster::{Leadership, Roster};
 
 /// Time for which a starting node waits for its first links.
 const FIRST_LINKS: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ struct Examination<'a> {
     shared: &'a Shared,
     client: &'a Client,
     leader: Leadership,
-    /// True if the leader had a session in this node's table when it appeared.
+    /// True if the leader has had a session in this node's table since it appeared.
     is_member: bool,
     /// The time of the first difference since the last time at which none could be found.
     differs_since: Option<Instant>,
@@ -94,28 +94,26 @@ pub(crate) async fn refused(shared: &Shared) -> String {
 
 impl<'a> Examination<'a> {
     fn new(shared: &'a Shared, client: &'a Client, leader: Leadership) -> Self {
-        let linked = shared.links.read(|it| it.linked.get(&leader.node).cloned());
-        // A relay does not name the leader's incarnation.
-        let is_leader = |it: &NodeId| linked.as_ref().map_or(it.name == leader.node, |id| id == it);
-        let state = shared.state.lock();
-        let is_member = state.table.sessions().values().any(|it| is_leader(&it.enrolment.node));
-        Self { shared, client, leader, is_member, differs_since: None, is_reported: false }
+        Self { shared, client, leader, is_member: false, differs_since: None, is_reported: false }
     }
 
     /// Compares while the leader announces its lead. Returns it, and whether it was confirmed and is followed.
     async fn run(mut self) -> (Leadership, bool) {
         let (links, client) = (&self.shared.links, self.client);
         while let Some(path) = self.path() {
+            self.is_member |= self.has_session();
             match self.compare_or_trust(&path).await {
                 Outcome::Same => {
                     links.change(|roster| roster.accept(&self.leader));
-                    client.confirm();
                     self.differs_since = None;
-                    if self.is_followed() {
-                        return (self.leader, true);
+                    if links.read(Roster::unchecked).is_none() {
+                        client.confirm();
+                        if self.is_followed() {
+                            return (self.leader, true);
+                        }
                     }
                 }
-                Outcome::Differs(head) => self.differs(head.as_ref()),
+                Outcome::Differs(head) => self.differs(&path, head.as_ref()),
                 Outcome::Impossible => {
                     // The former primary may have gone, and the next connection then decides.
                     self.differs_since = None;
@@ -139,6 +137,17 @@ impl<'a> Examination<'a> {
         })
     }
 
+    fn has_session(&self) -> bool {
+        let (node, state) = (&self.leader.node, self.shared.state.lock());
+        self.shared.links.read(|roster| match roster.linked.get(node) {
+            Some(linked) => {
+                is_member(&state.table, linked, roster.status(node).unwrap_or(&Status::default()))
+            }
+            // A relay does not name the leader's incarnation.
+            None => state.table.sessions().values().any(|it| it.enrolment.node.name == *node),
+        })
+    }
+
     fn is_followed(&self) -> bool {
         self.shared.links.read(|it| it.followed().as_ref() == Some(&self.leader))
     }
@@ -150,18 +159,13 @@ impl<'a> Examination<'a> {
             return Outcome::Impossible;
         }
         let mut reading = pin!(Head::read(shared, client));
-        let read = match timeout(PATIENCE, &mut reading).await {
-            Ok(read) => read,
-            Err(_) => {
-                if self.is_member {
-                    shared.links.change(|roster| roster.trust(leader));
-                }
-                reading.await
+        loop {
+            match timeout(PATIENCE, &mut reading).await {
+                Ok(Ok((stamp, _))) => return self.compare(path, stamp).await,
+                Ok(Err(_)) => return Outcome::Impossible,
+                Err(_) if self.is_member => shared.links.change(|roster| roster.trust(leader)),
+                Err(_) => {}
             }
-        };
-        match read {
-            Ok((stamp, _)) => self.compare(path, stamp).await,
-            Err(_) => Outcome::Impossible,
         }
     }
 
@@ -189,7 +193,7 @@ impl<'a> Examination<'a> {
     }
 
     /// Excludes the leader, or gives up this node's log.
-    fn differs(&mut self, head: Option<&Head>) {
+    fn differs(&mut self, path: &Path, head: Option<&Head>) {
         let (shared, client, node) = (self.shared, self.client, self.leader.node.clone());
         let why = format!(
             "node {node} leads the cluster with another database; give all nodes the same one"
@@ -200,7 +204,8 @@ impl<'a> Examination<'a> {
         let relation = if !is_confirmed || is_replaced || self.is_followed() {
             Relation::Senior
         } else {
-            shared.links.change(|roster| roster.exclude(&node));
+            // A relay passes packets on only to its own leader.
+            shared.links.change(|roster| roster.exclude(path.via.as_ref().unwrap_or(&node)));
             sort_out(shared);
             if self.is_member { Relation::Member } else { Relation::Stranger }
         };
@@ -265,8 +270,9 @@ pub(super) fn is_pending(shared: &Shared, client: &Client, stamp: Option<i64>) -
     let time = if yields { 2 * FIRST_LINKS + leader_timeout(shared) } else { FIRST_LINKS };
     let hears_leader = shared.links.read(|it| it.leaderships().next().is_some());
     let differs = client.difference.lock().is_some();
-    *client.comparison.borrow() != Comparison::Same
-        && (hears_leader || differs || client.listens(time))
+    let is_confirmed = *client.comparison.borrow() == Comparison::Same;
+    shared.links.read(Roster::unchecked).is_some()
+        || (!is_confirmed && (hears_leader || differs || client.listens(time)))
 }
 
 /// Returns the peer with the newest table and its index, while this node starts with an unchecked log.

@@ -49,7 +49,7 @@ pub(super) struct Head {
     /// The number of the leader's epoch. Release 0.1.1 does not write it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) epoch: Option<u64>,
-    /// The incarnations that had sessions when a node without a table claimed the log, the latest first.
+    /// The incarnations that had sessions when a node without a table claimed the log, and have not renewed them since.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) replaced: Vec<String>,
     /// The number of the group's nodes that the leader hears, with itself.
@@ -94,6 +94,12 @@ impl Head {
     /// Returns whether the log was taken over as abandoned, while this incarnation had a session in it.
     pub(super) fn has_replaced(&self, node: &NodeId) -> bool {
         self.replaced.contains(&node.to_string())
+    }
+
+    /// Records that an incarnation renews its lease by this log, and so was not replaced.
+    pub(super) fn keep(&mut self, node: &NodeId) {
+        let node = node.to_string();
+        self.replaced.retain(|it| *it != node);
     }
 
     fn parse(shared: &Shared, json: &str) -> Result<Self, String> {

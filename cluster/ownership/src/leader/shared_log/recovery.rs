@@ -22,8 +22,8 @@ pub(super) async fn run(
     table: &mut Replicated,
 ) -> Result<(), LogError> {
     let (own, mut present) = (shared.state.lock().table.clone(), shared.links.present());
-    // A node without a table cannot know the members, and disturbs none of them.
-    if own.index() > 0 {
+    // A node that has never found a leader knows no members. The log has the table of each peer that stays.
+    if shared.links.own().group.is_some() {
         let linked = shared.links.read(|roster| roster.linked.clone());
         present.retain(|name, status| {
             let has = |it| linked.get(name).is_some_and(|node| is_member(it, node, status));

@@ -25,10 +25,11 @@ impl Side {
     /// Returns whether this side must stop.
     pub(super) fn is_outranked_by(&self, other: &Self, relation: Relation) -> bool {
         let is_copy = self.leader.epoch.group == other.leader.epoch.group;
+        let looks_stray = self.nodes == 1 || self.leader.epoch.group > other.leader.epoch.group;
         match relation {
             Relation::Senior => true,
-            Relation::Stranger if is_copy => false,
-            Relation::Member | Relation::Stranger => self.rank() < other.rank(),
+            Relation::Member => self.rank() < other.rank(),
+            Relation::Stranger => !is_copy && looks_stray && self.rank() < other.rank(),
         }
     }
 
@@ -66,7 +67,14 @@ mod tests {
     }
 
     #[test]
-    fn of_two_groups_the_smaller_one_stops_and_else_the_younger_one() {
+    fn several_nodes_never_stop_for_a_younger_group_of_any_size() {
+        let (old, young) = (side(2, 7, 9, "b"), side(3, 8, 1, "a"));
+        assert!(!old.is_outranked_by(&young, Relation::Stranger));
+        assert!(!young.is_outranked_by(&old, Relation::Stranger));
+    }
+
+    #[test]
+    fn a_younger_group_stops_for_one_as_large_and_a_single_node_for_any_larger_one() {
         let (old, young, large) = (side(1, 7, 9, "b"), side(1, 8, 1, "a"), side(2, 9, 1, "c"));
         for (loser, winner) in [(&young, &old), (&old, &large)] {
             assert!(loser.is_outranked_by(winner, Relation::Stranger));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
+use umbel_grants::SessionId;
 
 use super::records::Pen;
 use super::{HEARTBEAT, LogError};
@@ -25,7 +26,8 @@ pub(crate) struct Writer {
 
 pub(super) enum Job {
     Propose(Vec<u8>, oneshot::Sender<(u64, Vec<u8>)>),
-    Confirm(oneshot::Sender<()>),
+    /// Contains the session that the confirmation renews, if any.
+    Confirm(Option<SessionId>, oneshot::Sender<()>),
 }
 
 impl Writer {
@@ -51,9 +53,9 @@ impl Writer {
 
     /// Returns whether a write that began after this call has succeeded. A read would not prove the leadership:
     /// a former primary still answers it.
-    pub(crate) async fn confirm(&self) -> bool {
+    pub(crate) async fn confirm(&self, session: Option<SessionId>) -> bool {
         let (caller, answer) = oneshot::channel();
-        self.jobs.send(Job::Confirm(caller)).await.is_ok() && answer.await.is_ok()
+        self.jobs.send(Job::Confirm(session, caller)).await.is_ok() && answer.await.is_ok()
     }
 
     pub(crate) fn read<R>(&self, look: impl FnOnce(&Replicated) -> R) -> R {
@@ -86,7 +88,14 @@ impl Writer {
                         let index = table.grants.index() + 1;
                         let _ = caller.send((index, table.apply(index, &command)));
                     }
-                    Job::Confirm(caller) => caller.send(()).unwrap_or_default(),
+                    Job::Confirm(session, caller) => {
+                        if let Some(renewed) =
+                            session.and_then(|it| table.grants.sessions().get(&it))
+                        {
+                            pen.head.keep(&renewed.enrolment.node);
+                        }
+                        let _ = caller.send(());
+                    }
                 }
             }
         }
@@ -100,7 +109,7 @@ impl Job {
     fn command(&self) -> Option<&[u8]> {
         match self {
             Self::Propose(command, _) => Some(command),
-            Self::Confirm(_) => None,
+            Self::Confirm(..) => None,
         }
     }
 }

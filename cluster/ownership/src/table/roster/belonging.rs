@@ -34,19 +34,26 @@ impl Roster {
         self.leader().and_then(|(path, status)| Leadership::of(&path.node, status))
     }
 
-    /// Lets this node follow a leader.
-    pub(crate) fn accept(&mut self, leader: &Leadership) {
-        self.admit(&leader.node);
-        self.accepted = Some(leader.clone());
+    /// Returns the leader that this node follows without a check. Its table may be that of another log.
+    pub(crate) fn unchecked(&self) -> Option<Leadership> {
+        self.followed().filter(|it| self.is_unchecked && self.accepted.as_ref() == Some(it))
     }
 
-    /// Lets this node follow a leader that it cannot check, unless it has a later one, or another group.
+    /// Lets this node follow a leader whose write it has read. The check of an [unchecked](Self::unchecked) one comes first.
+    pub(crate) fn accept(&mut self, leader: &Leadership) {
+        if self.unchecked().is_none_or(|it| it == *leader) {
+            self.admit(&leader.node);
+            (self.accepted, self.is_unchecked) = (Some(leader.clone()), false);
+        }
+    }
+
+    /// Lets this node follow a leader that it cannot check, unless it has one, or another group.
     pub(crate) fn trust(&mut self, leader: &Leadership) {
         if self.own.group.is_none_or(|own| own == leader.epoch.group)
-            && self.followed().is_none_or(|it| it.epoch.number < leader.epoch.number)
+            && self.leader().is_none()
             && !self.outsiders.contains_key(&leader.node)
         {
-            self.accepted = Some(leader.clone());
+            (self.accepted, self.is_unchecked) = (Some(leader.clone()), true);
         }
     }
 

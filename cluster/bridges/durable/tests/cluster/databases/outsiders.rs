@@ -123,6 +123,25 @@ async fn a_node_without_its_database_keeps_its_lease_when_a_member_takes_the_lea
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_has_followed_a_copy_during_an_outage_stops_and_does_not_harm_the_original() {
+    let (store, switch) = (MemoryStore::new(), Switch::default());
+    switch.connect(&store);
+    let (cluster, a) = production(&switch).await;
+    let s = cluster.member("s", &[], &copy(&store)).await.unwrap();
+    switch.disconnect();
+    sleep(MINUTE / 6).await;
+    let builder = Ownership::builder(&cluster.node("n", &["a", "s"]).await);
+    let misled = builder.shared_log(StoreLog::new(switch.clone())).start().await.unwrap();
+    sleep(MINUTE / 6).await;
+    assert!(misled.has_lease() && !a.owned.has_lease());
+    switch.connect(&store);
+    sleep(MINUTE / 60).await;
+    with_leases(&[&a], sleep(MINUTE)).await;
+    assert!(!misled.has_lease() && s.has_stopped());
+    a.counts(2).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn more_strangers_on_the_same_database_fail_to_start_also_if_the_leader_leaves() {
     let store = MemoryStore::new();
     let (cluster, a) = production(&store).await;
