@@ -11,7 +11,8 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use umbel_actors::__private::stages::Stage;
 use umbel_cluster::{Node, SeedSource};
-use umbel_database::{Database, Migration, sqlx};
+use umbel_database::__private::Statements;
+use umbel_database::{Database, Migration, OperationError};
 use umbel_protocol::Endpoint;
 
 use crate::closing::Closing;
@@ -72,8 +73,7 @@ impl Members {
         let own = member.clone();
         closing.at(Stage::Flush, "the row in umbel_member", async move {
             // A row that stays is no loss: the other nodes remove it.
-            let remove = sqlx::query(REMOVE_OWN).bind(own.address).bind(own.node);
-            let _ = timeout(Duration::from_secs(1), remove.execute(own.database.pool())).await;
+            let _ = timeout(Duration::from_secs(1), own.write(REMOVE_OWN)).await;
             Ok(())
         });
         member.announce().await;
@@ -87,20 +87,15 @@ impl Member {
     ///
     /// A node with a wrong URL cannot be told from the first node of a cluster.
     async fn announce(&self) {
-        let Self { database, address, node } = self.clone();
-        let has_others = database.run(async move |connection| {
+        let Self { database, address, node } = self;
+        let has_others = async {
             // The write commits before the read, so of the nodes that start together at most one warns.
-            sqlx::query(RENEW)
-                .bind(address.clone())
-                .bind(node.clone())
-                .execute(&mut *connection)
-                .await?;
-            sqlx::query_scalar::<_, bool>(HAS_OTHERS)
-                .bind(address)
-                .bind(node)
-                .fetch_one(connection)
+            self.write(RENEW).await?;
+            let read = database.query_scalar(HAS_OTHERS).bind(address).bind(node);
+            database
+                .transact(async move |it| Ok::<_, OperationError>(read.fetch_one(it).await?))
                 .await
-        });
+        };
         // A short outage must not end the start.
         if !has_others.await.unwrap_or(false) {
             tracing::warn!(
@@ -110,6 +105,12 @@ impl Member {
                 database.url(),
             );
         }
+    }
+
+    /// Commits a statement on this node's row.
+    async fn write(&self, sql: &'static str) -> Result<(), OperationError> {
+        let write = self.database.query(sql).bind(&self.address).bind(&self.node);
+        self.database.transact(async move |it| Ok(write.execute(it).await.map(drop)?)).await
     }
 }
 
@@ -122,12 +123,14 @@ impl fmt::Debug for Members {
 
 impl SeedSource for Members {
     async fn seeds(&self) -> io::Result<Vec<Endpoint>> {
-        let Member { database, address, node } = self.0.wait().await.clone();
+        let member = self.0.wait().await;
         // The write commits before the read, so of two nodes that start together at least one finds the other.
-        let others = database.run(async move |connection| {
-            sqlx::query(RENEW).bind(address.clone()).bind(node).execute(&mut *connection).await?;
-            sqlx::query(REMOVE_STALE).execute(&mut *connection).await?;
-            sqlx::query_scalar(OTHERS).bind(address).fetch_all(connection).await
+        member.write(RENEW).await.map_err(io::Error::other)?;
+        let remove = member.database.query(REMOVE_STALE);
+        let read = member.database.query_scalar(OTHERS).bind(&member.address);
+        let others = member.database.transact(async move |connection| {
+            remove.execute(&mut *connection).await?;
+            Ok::<_, OperationError>(read.fetch_all(connection).await?)
         });
         let mut others: Vec<String> = others.await.map_err(io::Error::other)?;
         others.sort_unstable();

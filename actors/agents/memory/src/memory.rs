@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use umbel_actors::{Clock, WallClock};
 use umbel_agents::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
+use umbel_database::__private::Statements;
 use umbel_database::Database;
-use umbel_database::sqlx::{AnyConnection, query, query_scalar};
+use umbel_database::sqlx::AnyConnection;
 
 use self::indexing::short_digest;
 use self::search::Cache;
@@ -145,8 +146,9 @@ impl Memory {
             self.lock_space(connection, space, vectors.iter().flatten().next()).await?;
             let mut added = 0;
             for (at, note) in notes.iter().enumerate().filter(|(_, it)| it.space == space) {
-                let replace =
-                    query_scalar("DELETE FROM agent_note WHERE space = $1 AND id = $2 RETURNING n");
+                let replace = self.database.query_scalar(
+                    "DELETE FROM agent_note WHERE space = $1 AND id = $2 RETURNING n",
+                );
                 let old: Vec<i64> =
                     replace.bind(space).bind(&note.id).fetch_all(&mut *connection).await?;
                 added += 1 - old.len() as i64;
@@ -154,7 +156,7 @@ impl Memory {
                 self.insert(connection, (note, now_ms), vectors.get(at).and_then(Option::as_ref))
                     .await?;
             }
-            if count(connection, space, added).await? > self.notes_max.into() {
+            if self.count(connection, space, added).await? > self.notes_max.into() {
                 return Err(StoreError::Invalid(format!(
                     "the space is limited to {} notes; remove some",
                     self.notes_max
@@ -172,9 +174,9 @@ impl Memory {
         space: &str,
         vector: Option<&Vec<u8>>,
     ) -> Fallible<()> {
-        count(connection, space, 0).await?;
+        self.count(connection, space, 0).await?;
         let Some(vector) = vector else { return Ok(()) };
-        let any = query_scalar(
+        let any = self.database.query_scalar(
             "SELECT vector FROM agent_note WHERE space = $1 AND embedder = $2 LIMIT 1",
         );
         let any: Option<Vec<u8>> =
@@ -189,13 +191,27 @@ impl Memory {
         }
     }
 
+    /// Adds to the number of notes in a space, and returns the sum.
+    async fn count(
+        &self,
+        connection: &mut AnyConnection,
+        space: &str,
+        added: i64,
+    ) -> Fallible<i64> {
+        let count = self.database.query_scalar(
+            "INSERT INTO agent_space VALUES ($1, $2)
+             ON CONFLICT (name) DO UPDATE SET notes = agent_space.notes + $2 RETURNING notes",
+        );
+        Ok(count.bind(space).bind(added).fetch_one(connection).await?)
+    }
+
     async fn insert(
         &self,
         connection: &mut AnyConnection,
         (note, time_ms): (&Note, i64),
         vector: Option<&Vec<u8>>,
     ) -> Fallible<()> {
-        let insert = query(
+        let insert = self.database.query(
             "INSERT INTO agent_note (space, id, author, source, labels, time_ms, embedder, body, vector, tags, marks)
              VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
         );
@@ -224,7 +240,7 @@ impl Memory {
         stored(async {
             let (mut done, mut last) = (0, 0);
             while self.embedder.is_some() {
-                let stale = query_scalar(
+                let stale = self.database.query_scalar(
                     "SELECT n FROM agent_note WHERE n > $1 AND embedder <> $2 ORDER BY n LIMIT 64",
                 );
                 let stale = stale.bind(last).bind(self.embedder_name());
@@ -239,9 +255,10 @@ impl Memory {
                         let Some(vector) = vector else { continue };
                         self.lock_space(connection, &note.space, Some(vector)).await?;
                         // A note that was forgotten meanwhile must not return.
-                        let take =
-                            query_scalar("DELETE FROM agent_note WHERE n = $1 RETURNING time_ms")
-                                .bind(number);
+                        let take = self
+                            .database
+                            .query_scalar("DELETE FROM agent_note WHERE n = $1 RETURNING time_ms")
+                            .bind(number);
                         if let Some(time_ms) = take.fetch_optional(&mut *connection).await? {
                             self.insert(connection, (note, time_ms), Some(vector)).await?;
                             replaced.push(*number);
@@ -288,15 +305,6 @@ impl Memory {
 /// Returns the digests of tags in their order. As a pattern for `LIKE`, this text matches that of each superset.
 fn marks(tags: &BTreeSet<String>) -> String {
     tags.iter().map(|it| format!("%{}%", short_digest(it))).collect()
-}
-
-/// Adds to the number of notes in a space, and returns the sum.
-async fn count(connection: &mut AnyConnection, space: &str, added: i64) -> Fallible<i64> {
-    let count = query_scalar(
-        "INSERT INTO agent_space VALUES ($1, $2)
-         ON CONFLICT (name) DO UPDATE SET notes = agent_space.notes + $2 RETURNING notes",
-    );
-    Ok(count.bind(space).bind(added).fetch_one(connection).await?)
 }
 
 impl Recall for Memory {

@@ -5,6 +5,7 @@
 
 use serde_json::json;
 use umbel_agents::{BoxFuture, StoreError};
+use umbel_database::__private::Statements;
 use umbel_database::sqlx::{AnyConnection, AssertSqlSafe, Executor, query, query_as, query_scalar};
 use umbel_database::{Database, DatabaseKind};
 
@@ -31,7 +32,7 @@ impl PgVector {
         if database.kind() != DatabaseKind::Postgres {
             return Ok(None);
         }
-        let find = query_as(
+        let find = database.query_as(
             "SELECT extversion, to_regtype('halfvec') IS NOT NULL AND NOT pg_is_in_recovery()
                  AND has_schema_privilege(current_schema(), 'CREATE')
                  AND has_table_privilege('agent_note', 'REFERENCES')
@@ -39,7 +40,7 @@ impl PgVector {
              FROM pg_extension WHERE extname = 'vector'",
         );
         let found: Option<(String, bool)> =
-            database.run(async |it| find.fetch_optional(it).await).await?;
+            fetch(database, async |it| find.fetch_optional(it).await).await?;
         let Some((version, is_allowed)) = found else { return Ok(None) };
         if is_allowed && version.split('.').map_while(|it| it.parse::<u32>().ok()).ge(VERSION_MIN) {
             return Ok(Some(Self(database.clone())));
@@ -60,10 +61,15 @@ fn table(partition: &Partition) -> String {
 }
 
 async fn exists(
+    database: &Database,
     connection: &mut AnyConnection,
     table: &str,
 ) -> Result<bool, umbel_database::sqlx::Error> {
-    query_scalar("SELECT to_regclass($1) IS NOT NULL").bind(table).fetch_one(connection).await
+    database
+        .query_scalar("SELECT to_regclass($1) IS NOT NULL")
+        .bind(table)
+        .fetch_one(connection)
+        .await
 }
 
 async fn create(connection: &mut AnyConnection, partition: &Partition) -> Fallible<()> {
@@ -130,7 +136,7 @@ impl VectorIndex for PgVector {
     ) -> BoxFuture<'a, Result<(), StoreError>> {
         stored(async move {
             let table = table(partition);
-            if !fetch(&self.0, async |it| exists(it, &table).await).await? {
+            if !fetch(&self.0, async |it| exists(&self.0, it, &table).await).await? {
                 // All writers queue behind this lock, so the wait for it has a deadline.
                 self.0.transact(async |it| create(it, partition).await).await?;
             }
@@ -160,8 +166,8 @@ impl VectorIndex for PgVector {
             let last = format!(
                 "SELECT part, n FROM {table} WHERE part <= $1 ORDER BY part DESC, n DESC LIMIT 1"
             );
-            let last = query_as::<_, (String, i64)>(AssertSqlSafe(last)).bind(&partition.id);
-            let last = fetch(&self.0, async |it| match exists(it, &table).await? {
+            let last = self.0.query_as::<(String, i64)>(AssertSqlSafe(last)).bind(&partition.id);
+            let last = fetch(&self.0, async |it| match exists(&self.0, it, &table).await? {
                 true => last.fetch_optional(it).await,
                 false => Ok(None),
             });

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use umbel_agents::__private::digest;
 use umbel_agents::{BoxFuture, Grant, OpenSession, SessionLog, SessionStore, StoreError};
+use umbel_database::__private::Statements;
 use umbel_database::Database;
-use umbel_database::sqlx::{AnyConnection, query, query_as, query_scalar};
+use umbel_database::sqlx::AnyConnection;
 
 use crate::operation::fetch;
 use crate::queue::Queue;
@@ -45,7 +46,7 @@ impl DatabaseSessions {
         let mut overruled = None;
         loop {
             let attempt = self.0.write(async |connection| {
-                let lock = query_scalar(
+                let lock = self.0.database.query_scalar(
                     "UPDATE agent_session SET busy = busy WHERE agent = $1 RETURNING holder",
                 );
                 let former: Option<String> =
@@ -60,7 +61,7 @@ impl DatabaseSessions {
                 };
                 // A row that appears now is not locked, and may be that of a later holder.
                 let records = match former {
-                    Some(_) => change.apply(connection, agent, &holder).await?,
+                    Some(_) => change.apply(&self.0.database, connection, agent, &holder).await?,
                     None => Vec::new(),
                 };
                 Ok(Ok(Taken { holder, records }))
@@ -109,18 +110,20 @@ impl Change {
     /// Changes a locked row, and returns the records that remain.
     async fn apply(
         self,
+        database: &Database,
         connection: &mut AnyConnection,
         agent: &str,
         holder: &str,
     ) -> Fallible<Vec<String>> {
         if let Self::Delete = self {
-            let delete = query("DELETE FROM agent_session WHERE agent = $1");
+            let delete = database.query("DELETE FROM agent_session WHERE agent = $1");
             delete.bind(agent).execute(connection).await?;
             return Ok(Vec::new());
         }
-        let take = query("UPDATE agent_session SET holder = $2 WHERE agent = $1");
+        let take = database.query("UPDATE agent_session SET holder = $2 WHERE agent = $1");
         take.bind(agent).bind(holder).execute(&mut *connection).await?;
-        let read = query_scalar("SELECT record FROM agent_record WHERE agent = $1 ORDER BY n");
+        let read =
+            database.query_scalar("SELECT record FROM agent_record WHERE agent = $1 ORDER BY n");
         Ok(read.bind(agent).fetch_all(connection).await?)
     }
 }
@@ -143,13 +146,16 @@ impl SessionStore for DatabaseSessions {
     }
 
     fn busy(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
-        let busy = query_scalar("SELECT agent FROM agent_session WHERE busy = 1 ORDER BY agent");
+        let busy = self
+            .0
+            .database
+            .query_scalar("SELECT agent FROM agent_session WHERE busy = 1 ORDER BY agent");
         stored(fetch(&self.0.database, async |it| busy.fetch_all(it).await))
     }
 
     fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>> {
         stored(async move {
-            let old = query_as(
+            let old = self.0.database.query_as(
                 "SELECT agent, dated_ms FROM agent_session WHERE dated_ms BETWEEN 1 AND $1",
             );
             let old: Vec<(String, i64)> =
@@ -175,7 +181,7 @@ impl SessionStore for DatabaseSessions {
 impl Log {
     /// Locks the session's row, if this log still owns it.
     async fn claim(&self, connection: &mut AnyConnection) -> Fallible<()> {
-        let claim = query(match self.records {
+        let claim = self.queue.database.query(match self.records {
             0 => "INSERT INTO agent_session VALUES ($1, $2, 1, 0) ON CONFLICT DO NOTHING",
             _ => "UPDATE agent_session SET busy = 1 WHERE agent = $1 AND holder = $2",
         });
@@ -190,11 +196,15 @@ impl Log {
             .write(async |connection| {
                 self.claim(connection).await?;
                 if kept < self.records {
-                    let cut = query("DELETE FROM agent_record WHERE agent = $1 AND n >= $2");
+                    let cut = self
+                        .queue
+                        .database
+                        .query("DELETE FROM agent_record WHERE agent = $1 AND n >= $2");
                     cut.bind(&self.agent).bind(kept).execute(&mut *connection).await?;
                 }
                 for (number, record) in (kept..).zip(records) {
-                    let insert = query("INSERT INTO agent_record VALUES ($1, $2, $3)");
+                    let insert =
+                        self.queue.database.query("INSERT INTO agent_record VALUES ($1, $2, $3)");
                     insert
                         .bind(&self.agent)
                         .bind(number)
@@ -221,7 +231,7 @@ impl SessionLog for Log {
 
     fn rest(&mut self, dated_ms: Option<u64>) -> BoxFuture<'_, Result<(), StoreError>> {
         stored(async move {
-            let rest = query(
+            let rest = self.queue.database.query(
                 "UPDATE agent_session SET busy = 0, dated_ms = $3 WHERE agent = $1 AND holder = $2",
             );
             let rest = rest.bind(&self.agent).bind(&self.holder).bind(dated_ms.unwrap_or(0) as i64);

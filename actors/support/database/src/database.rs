@@ -32,6 +32,8 @@ use crate::url::{Access, DatabaseKind, DatabaseUrl};
 pub struct Database {
     options: Arc<DatabaseOptions>,
     pools: Arc<Pools>,
+    /// True if a pooler is between the driver and the server.
+    pub(crate) is_pooled: bool,
     /// The permit to write, of which there is one: SQLite allows a single writer at a time.
     /// SQLite's own lock is polled in no particular order, and each waiting writer would hold a
     /// connection.
@@ -132,6 +134,7 @@ impl Database {
                 .await;
         }
         let pools = Pools::new(&options, reached.connect.clone(), shared).map_err(refused)?;
+        let is_pooled = reached.is_pooled;
         if url.hosts().is_some() {
             failover::spawn(options.clone(), &pools, reached);
         } else {
@@ -143,6 +146,7 @@ impl Database {
         Ok(Self {
             options,
             pools,
+            is_pooled,
             write_permits,
             file_permits: Arc::new(Semaphore::new(1)),
             schema: Arc::default(),

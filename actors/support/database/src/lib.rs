@@ -124,6 +124,7 @@ mod pool;
 mod pools;
 mod run_refusal;
 mod session;
+mod statements;
 mod transaction;
 mod url;
 
@@ -143,5 +144,6 @@ pub use url::{DatabaseKind, DatabaseUrl, UrlError};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::operation::begin_long_operation;
+    pub use crate::statements::Statements;
     pub use crate::transaction::has_ended_early;
 }

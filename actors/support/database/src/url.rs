@@ -95,8 +95,8 @@ impl fmt::Display for DatabaseKind {
 /// * `pool_mode = session`, or `max_prepared_statements` above 0, which exists since version 1.21
 ///   and is the default since 1.24. **Otherwise a query may fail, or run the statement of another
 ///   client**, because the driver prepares statements and clients share connections.
-///   `statement-cache-capacity=0` does not prevent this. Only migrations are safe then, and queries
-///   in a [transaction](crate::Database::begin) with `.persistent(false)`.
+///   `statement-cache-capacity=0` does not prevent this. Only Umbel's own statements are safe then, and
+///   queries in a [transaction](crate::Database::begin) with `.persistent(false)`.
 ///
 /// Do not let PgBouncer ignore `options`. Set such settings for a role instead: `ALTER ROLE shop SET
 /// search_path = shop`. A database does not open if the `search_path` of its URL was ignored.

@@ -17,6 +17,8 @@ mod layers;
 #[cfg(unix)]
 mod outsiders;
 mod owned;
+#[cfg(unix)]
+mod pgbouncer;
 mod presence;
 mod processes;
 mod stored;

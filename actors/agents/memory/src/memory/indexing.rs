@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use umbel_agents::__private::digest;
 use umbel_agents::{Note, StoreError};
-use umbel_database::sqlx::{AssertSqlSafe, query_as, query_scalar};
+use umbel_database::__private::Statements;
+use umbel_database::sqlx::AssertSqlSafe;
 
 use super::{Memory, PAGE, marks};
 use crate::operation::fetch;
@@ -67,8 +68,11 @@ impl Memory {
 
     async fn next_space(&self, after: Option<String>) -> Fallible<Option<String>> {
         let next = match after {
-            None => query_scalar("SELECT MIN(name) FROM agent_space"),
-            Some(it) => query_scalar("SELECT MIN(name) FROM agent_space WHERE name > $1").bind(it),
+            None => self.database.query_scalar("SELECT MIN(name) FROM agent_space"),
+            Some(it) => self
+                .database
+                .query_scalar("SELECT MIN(name) FROM agent_space WHERE name > $1")
+                .bind(it),
         };
         fetch(&self.database, async |it| next.fetch_one(it).await).await
     }
@@ -184,7 +188,7 @@ impl Memory {
     async fn remove_orphans(&self, index: &dyn VectorIndex, numbers: &[i64]) -> Fallible<()> {
         let list: String = numbers.iter().map(|it| format!(",{it}")).collect();
         let sql = format!("SELECT n FROM agent_note WHERE n IN (0{list})");
-        let known = query_scalar(AssertSqlSafe(sql)).persistent(false);
+        let known = self.database.query_scalar(AssertSqlSafe(sql)).persistent(false);
         let known: Vec<i64> = fetch(&self.database, async |it| known.fetch_all(it).await).await?;
         let orphans = Vec::from_iter(numbers.iter().copied().filter(|it| !known.contains(it)));
         if !orphans.is_empty() {
@@ -195,7 +199,7 @@ impl Memory {
 
     /// Reads the notes of one step, from the number `first` on.
     async fn entries(&self, space: &str, first: i64) -> Fallible<Vec<IndexEntry>> {
-        let read = query_as(
+        let read = self.database.query_as(
             "SELECT n, vector, marks, author, time_ms FROM agent_note
              WHERE space = $1 AND embedder = $2 AND n >= $3 ORDER BY n LIMIT $4",
         );

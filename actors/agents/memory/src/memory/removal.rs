@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use umbel_actors::{Clock, WallClock};
 use umbel_agents::StoreError;
+use umbel_database::__private::Statements;
+use umbel_database::sqlx::Any;
 use umbel_database::sqlx::any::AnyArguments;
 use umbel_database::sqlx::query::QueryScalar;
-use umbel_database::sqlx::{Any, query, query_as, query_scalar};
 
 use super::indexing::short_digest;
-use super::{Memory, PAGE, count};
+use super::{Memory, PAGE};
 use crate::operation::fetch;
 use crate::schema::{Fallible, erase, stored, write};
 
@@ -23,7 +24,7 @@ impl Memory {
         stored(async {
             let (until_ms, mut last) = (WallClock.now().saturating_sub(age).as_millis() as i64, 0);
             loop {
-                let page = query_as(
+                let page = self.database.query_as(
                     "SELECT COALESCE(MAX(n), 0), COALESCE(MIN(time_ms), 0)
                      FROM (SELECT n, time_ms FROM agent_note WHERE n > $1 ORDER BY n LIMIT $2) page",
                 );
@@ -36,7 +37,7 @@ impl Memory {
                     return Ok(index.expire(until_ms).await?);
                 }
                 if oldest_ms <= until_ms {
-                    let delete = query_scalar(
+                    let delete = self.database.query_scalar(
                         "DELETE FROM agent_note WHERE n > $1 AND n <= $2 AND time_ms <= $3 RETURNING space",
                     );
                     self.remove(delete.bind(last).bind(end).bind(until_ms)).await?;
@@ -50,13 +51,16 @@ impl Memory {
     /// Removes the notes of an author. The index is asked even if none is left, because an earlier call may have failed.
     pub(super) async fn remove_by(&self, author: &str) -> Fallible<()> {
         loop {
-            let any = query("SELECT n FROM agent_note WHERE author = $1 LIMIT 1").bind(author);
+            let any = self
+                .database
+                .query("SELECT n FROM agent_note WHERE author = $1 LIMIT 1")
+                .bind(author);
             if fetch(&self.database, async |it| any.fetch_optional(it).await).await?.is_none() {
                 erase(&self.database).await?;
                 let Some(index) = &self.index else { return Ok(()) };
                 return Ok(index.forget(&short_digest(author)).await?);
             }
-            let delete = query_scalar(
+            let delete = self.database.query_scalar(
                 "DELETE FROM agent_note WHERE n IN (SELECT n FROM agent_note WHERE author = $1 LIMIT $2)
                  RETURNING space",
             );
@@ -72,8 +76,8 @@ impl Memory {
             let counts: Vec<_> =
                 spaces.chunk_by(String::eq).map(|it| (&it[0], it.len() as i64)).collect();
             for (space, notes) in counts {
-                if count(connection, space, -notes).await? == 0 {
-                    let empty = query("DELETE FROM agent_space WHERE name = $1");
+                if self.count(connection, space, -notes).await? == 0 {
+                    let empty = self.database.query("DELETE FROM agent_space WHERE name = $1");
                     empty.bind(space).execute(&mut *connection).await?;
                 }
                 self.cache.lock().retain(|key, _| key.0 != *space);

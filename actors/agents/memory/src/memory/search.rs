@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, timeout};
 use umbel_agents::{Note, Recalled};
-use umbel_database::sqlx::{AssertSqlSafe, query, query_as, query_scalar};
+use umbel_database::__private::Statements;
+use umbel_database::sqlx::AssertSqlSafe;
 
 use super::Memory;
 use crate::embedding::{Embedding, embed};
@@ -101,7 +102,7 @@ impl Memory {
     async fn lacks_vectors(&self, spaces: &[String]) -> Fallible<bool> {
         for space in spaces {
             // The ends of two ranges of the index. A condition with `<>` would read the whole space.
-            let any = query(
+            let any = self.database.query(
                 "SELECT n FROM (SELECT n FROM agent_note WHERE space = $1 AND embedder < $2 AND body <> ''
                      ORDER BY embedder, n LIMIT 1) below
                  UNION ALL SELECT n FROM (SELECT n FROM agent_note WHERE space = $1 AND embedder > $2
@@ -118,7 +119,8 @@ impl Memory {
     /// Returns the vectors of a space, after it has read the new ones.
     async fn vectors(&self, space: &str) -> Fallible<Arc<RwLock<Vectors>>> {
         let shared = self.cached(space);
-        let notes = query_scalar("SELECT notes FROM agent_space WHERE name = $1").bind(space);
+        let notes =
+            self.database.query_scalar("SELECT notes FROM agent_space WHERE name = $1").bind(space);
         let notes: i64 =
             fetch(&self.database, async |it| notes.fetch_optional(it).await).await?.unwrap_or(0);
         let mut vectors = shared.clone().write_owned().await;
@@ -126,7 +128,7 @@ impl Memory {
             *vectors = Vectors::default();
         }
         loop {
-            let new = query_as(
+            let new = self.database.query_as(
                 "SELECT n, vector FROM agent_note WHERE space = $1 AND embedder = $2 AND n > $3
                  AND ($4 = '' OR marks LIKE $4) ORDER BY n LIMIT 4096",
             );
@@ -157,7 +159,7 @@ impl Memory {
         let sql = format!(
             "SELECT n, space, id, body, source, author, labels, tags FROM agent_note WHERE n IN (0{list})"
         );
-        let read = query_as(AssertSqlSafe(sql)).persistent(false);
+        let read = self.database.query_as(AssertSqlSafe(sql)).persistent(false);
         let rows: Vec<(i64, _, _, _, _, _, String, String)> =
             fetch(&self.database, async |it| read.fetch_all(it).await).await?;
         let notes =

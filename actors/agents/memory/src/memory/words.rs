@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use umbel_database::__private::Statements;
 use umbel_database::DatabaseKind;
-use umbel_database::sqlx::{query_as, query_scalar};
 
 use super::Memory;
 use crate::operation::fetch;
@@ -49,7 +49,9 @@ impl Memory {
                  WHERE words @@ wanted AND space = $2 AND ($3 = '' OR marks LIKE $3)
                  ORDER BY ts_rank(words, wanted) DESC, n LIMIT $4"),
         };
-        let search = query_scalar(sql)
+        let search = self
+            .database
+            .query_scalar(sql)
             .bind(words.join(or))
             .bind(space)
             .bind(&self.filter)
@@ -79,7 +81,7 @@ impl Memory {
             let pairs = any_two(&Vec::from_iter(frequent.keys().cloned()));
             let shortlist = Vec::from_iter(rare.chain(pairs)).join(" OR ");
             // The plus keeps SQLite from repeating the outer match for each note of the shortlist.
-            let search = query_as(
+            let search = self.database.query_as(
                 "SELECT n, -score FROM (
                      SELECT rowid AS found, bm25(agent_word) AS score FROM agent_word WHERE agent_word MATCH $1
                      AND +rowid IN (SELECT rowid FROM agent_word WHERE agent_word MATCH $4)
@@ -106,7 +108,7 @@ impl Memory {
     /// Returns none for a small space, or a small share of all notes ever written. Other spaces could fill its shortlist.
     async fn frequent(&self, space: &str, words: &[&str]) -> Fallible<BTreeMap<String, f64>> {
         // The highest number is at least the number of all notes, and costs nothing.
-        let counts = query_as(
+        let counts = self.database.query_as(
             "SELECT CAST(value AS TEXT), (SELECT COUNT(*) FROM agent_word WHERE agent_word MATCH value),
                  notes, (SELECT MAX(n) FROM agent_note)
              FROM agent_space CROSS JOIN json_each($1)
