@@ -15,6 +15,7 @@ mod attention;
 mod busy;
 #[cfg(feature = "command")]
 mod busy_moves;
+mod cancelled_turns;
 #[cfg(all(feature = "command", unix))]
 mod chaos;
 mod checking;

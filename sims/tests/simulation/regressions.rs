@@ -177,3 +177,13 @@ fn a_link_outlasts_its_age_while_a_busy_peer_finishes_the_last_replacement() {
 fn a_new_incarnation_keeps_its_states_although_it_reaches_the_leader_through_a_relay() {
     holds("ownership", 1468, None);
 }
+
+/// The entity of a shard has taken a call, and its turn waits for its first poll.
+#[cfg(feature = "command")]
+#[test]
+fn a_shard_that_is_revoked_before_a_turn_has_begun_refuses_that_call() {
+    let plan = r#"[{"at_ms":0,"fault":{"reorder":{"percent":50}}},
+        {"at_ms":0,"fault":{"slow_turns":{"actors_percent":100,"percent":2,"max_ms":16}}},
+        {"at_ms":5713,"fault":{"partition":{"side":[1],"ms":2000}}}]"#;
+    holds_under("failover", 17, plan);
+}

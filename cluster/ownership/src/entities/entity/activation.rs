@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
-use umbel_actors::Message;
 use umbel_actors::simple::ActorResult;
 use umbel_actors::supervision::__private::contained::{self, Contained};
+use umbel_actors::{DeadLetterReason, Exit, Message};
 
 use super::{AsyncEntity, Entities, EntityContext, EntityOptions};
 use crate::entities::host::Host;
 use crate::entities::instance::{Effects, Hook, Instance, Outcome, Turn};
 use crate::entities::key::AnyKey;
-use crate::entities::message::Next;
+use crate::entities::message::{BoxedMessage, Next};
 use crate::entities::method::Method;
 use crate::entities::state::NO_CODEC;
 use crate::entities::turn;
@@ -27,6 +27,8 @@ const ONE_TYPE: &str = "a worker runs one type of entities";
 
 const STARTED: &str = "an entity has a state after its start";
 
+const UNTAKEN: &str = "a turn takes its message and its entity once";
+
 /// An entity that is not idle, with everything that its context needs.
 pub(in crate::entities) struct Activation<E: AsyncEntity> {
     environment: Arc<Environment<E>>,
@@ -35,6 +37,14 @@ pub(in crate::entities) struct Activation<E: AsyncEntity> {
     state: Option<Contained<E>>,
     /// True if the box waits for its next use, and so stands for no entity.
     is_spare: bool,
+}
+
+/// A message with its entity. A turn can wait before its handler begins. If it is cancelled then, the message is
+/// refused as one in the queue is, so its callers know that it was not handled.
+struct Delivery<E: AsyncEntity> {
+    entity: Option<Box<Activation<E>>>,
+    /// `None` once the handler has it.
+    message: Option<E::Message>,
 }
 
 /// The values that all entities of one worker share.
@@ -69,14 +79,26 @@ impl<E: AsyncEntity> Activation<E> {
     }
 
     /// Has the entity handle a message.
-    pub(in crate::entities) async fn run(mut self: Box<Self>, message: E::Message) -> Outcome {
+    #[inline]
+    pub(in crate::entities) fn run(
+        self: Box<Self>,
+        message: E::Message,
+    ) -> impl Future<Output = Outcome> + Send {
+        Delivery { entity: Some(self), message: Some(message) }.run()
+    }
+}
+
+impl<E: AsyncEntity> Delivery<E> {
+    async fn run(mut self) -> Outcome {
         let mut effects = Effects::default();
-        let Self { environment, key, epoch, state, .. } = &mut *self;
+        let Activation { environment, key, epoch, state, .. } =
+            &mut **self.entity.as_mut().expect(UNTAKEN);
+        let message = &mut self.message;
         let mut context = EntityContext::<E>::new(environment, key, *epoch, &mut effects);
         let evaluation = {
             let host = &environment.host;
             let watchers = host.scope.watchers();
-            let access = E::Message::access_of_message(&message);
+            let access = E::Message::access_of_message(message.as_ref().expect(UNTAKEN));
             access
                 .concerns(Some(watchers))
                 .then(|| watchers.begin(host.identity(&**key).0, access))
@@ -86,9 +108,9 @@ impl<E: AsyncEntity> Activation<E> {
             let mut turn = pin!(umbel_actors::__simulated!(
                 lazy: About::of::<E>(
                     format!("{}/{}", environment.host.name(), key.describe()),
-                    umbel_actors::__private::methods::name_of(&message),
+                    umbel_actors::__private::methods::name_of(message.as_ref().expect(UNTAKEN)),
                 ),
-                state.as_mut().expect(STARTED).handle(message, &mut context)
+                state.as_mut().expect(STARTED).handle(message.take().expect(UNTAKEN), &mut context)
             ));
             poll_fn(move |cx| match &evaluation {
                 Some(it) if const { !E::Message::METHOD_NAMES.is_empty() } => {
@@ -98,10 +120,21 @@ impl<E: AsyncEntity> Activation<E> {
             })
             .await
         };
+        let entity = self.entity.take().expect(UNTAKEN);
         if result.is_ok() && !effects.prolong_turn() {
-            return effects.into_outcome(self);
+            return effects.into_outcome(entity);
         }
-        turn::conclude(self, result, effects).await
+        turn::conclude(entity, result, effects).await
+    }
+}
+
+impl<E: AsyncEntity> Drop for Delivery<E> {
+    #[inline]
+    fn drop(&mut self) {
+        if let (Some(entity), Some(message)) = (&self.entity, self.message.take()) {
+            let why = DeadLetterReason::Unread(Exit::Killed);
+            entity.environment.host.refuse(&*entity.key, [Box::new(message) as BoxedMessage], why);
+        }
     }
 }
 
