@@ -141,6 +141,8 @@ pub enum Mutant {
     AnswersEarly,
     /// An answer that changes nothing does not wait for a check of the stamp.
     ReadSkipsStamp,
+    /// The error of a turn does not wait for that check.
+    ErrorSkipsStamp,
     /// The store does not compare the stamps of a commit.
     NoStamp,
     /// A read after a claim misses the last commit of the former holder.
@@ -339,9 +341,10 @@ impl Mutant {
     ];
 
     /// The mutants of durable actors and of their store.
-    pub const OF_DURABLE: [Self; 30] = [
+    pub const OF_DURABLE: [Self; 31] = [
         Self::AnswersEarly,
         Self::ReadSkipsStamp,
+        Self::ErrorSkipsStamp,
         Self::NoStamp,
         Self::ReadsBeforeClaim,
         Self::KeepsMemory,
@@ -443,7 +446,7 @@ impl Mutant {
             Self::HastyFounder => "one-group",
             Self::DropsQueue => "leaves-clean",
             Self::BlockedWorker => "keys-apart",
-            Self::AnswersEarly | Self::ReadSkipsStamp => "answered-kept",
+            Self::AnswersEarly | Self::ReadSkipsStamp | Self::ErrorSkipsStamp => "answered-kept",
             Self::NoStamp | Self::ReadsBeforeClaim | Self::KeepsMemory | Self::KeepsFailedState => {
                 "one-history"
             }

@@ -72,7 +72,7 @@ pub enum Step<'a> {
         /// True if the holder fires each missed tick.
         catches_up: bool,
     },
-    /// A turn that has begun is cancelled, or has failed for a request. It will be in no commit.
+    /// A turn that has begun is cancelled. It will be in no commit.
     Dropped {
         /// The number of the turn.
         turn: u64,
@@ -106,6 +106,8 @@ pub enum Safeguard {
     AnswerWaits,
     /// An answer that changes nothing waits for a check of the stamp.
     ReadChecksStamp,
+    /// The error of a turn waits for the same check.
+    ErrorChecksStamp,
     /// A holder drops the states of a shard that it has lost.
     DropsMemory,
     /// The state of a turn that the database has rejected is dropped.

@@ -122,6 +122,7 @@ pub(super) fn omitted(mutant: Mutant) -> Option<Safeguard> {
     Some(match mutant {
         Mutant::AnswersEarly => Safeguard::AnswerWaits,
         Mutant::ReadSkipsStamp => Safeguard::ReadChecksStamp,
+        Mutant::ErrorSkipsStamp => Safeguard::ErrorChecksStamp,
         Mutant::KeepsMemory => Safeguard::DropsMemory,
         Mutant::KeepsFailedState => Safeguard::DropsFailedState,
         Mutant::StaleValue => Safeguard::ChecksText,

@@ -48,7 +48,7 @@ pub(super) struct Done {
     pub(super) change: Change,
     pub(super) effects: Effects,
     pub(super) receipt: Option<Receipt>,
-    /// False for a repeated request and for a failed attempt.
+    /// False for a repeated request and for a failed attempt at mail.
     pub(super) is_handled: bool,
     /// The mail of a failed attempt, with the reason and the time of the next one.
     pub(super) failure: Option<Box<Mail>>,

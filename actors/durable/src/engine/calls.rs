@@ -142,6 +142,15 @@ impl Engine {
         if self.is_current(&done) {
             self.lose(done.shard, why);
         }
+        self.finish_unconfirmed(done, why, outcome);
+    }
+
+    /// Ends a turn with another outcome than its own. A method's claim that its other effects are unknown still holds.
+    fn finish_unconfirmed(&mut self, done: Done, why: &str, outcome: Outcome) {
+        let outcome = match done.outcome {
+            Outcome::Inconclusive(_) => Outcome::Inconclusive(why.into()),
+            _ => outcome,
+        };
         self.finish(done.job, outcome);
     }
 
@@ -222,7 +231,7 @@ impl Engine {
             true => Outcome::Later(why.into()),
             false => self.dropped(why),
         };
-        self.finish(done.job, outcome);
+        self.finish_unconfirmed(done, why, outcome);
     }
 
     /// Returns whether the shard of a turn still has the memory in which that ran.

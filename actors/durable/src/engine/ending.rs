@@ -96,13 +96,12 @@ impl Engine {
             }
             (Ending::Refused { answer, .. }, Job::Request(_)) => done.answer(answer),
             (Ending::Failed(why), Job::Request(_)) => {
-                self.observe(Step::Dropped { turn });
-                let outcome = match why {
-                    // The turn was in no commit, so this is the class that its method states.
+                // An error can show the state, so it waits for the store as the answer of a read does.
+                done.outcome = match why {
+                    // The turn has nothing to commit, so this is the class that its method states.
                     DurableError::Unknown(why) => Outcome::Inconclusive(why),
                     why => Outcome::Failed(why),
                 };
-                return self.settle(done.job, outcome);
             }
             (Ending::Refused { why, .. }, Job::Mail(it)) => {
                 let mail = it.mail.clone();
@@ -217,8 +216,11 @@ impl Engine {
         for job in dropped {
             self.settle(job, Outcome::Later(String::new()));
         }
-        let safeguard =
-            if done.writes() { Safeguard::AnswerWaits } else { Safeguard::ReadChecksStamp };
+        let safeguard = match done.outcome {
+            _ if done.writes() => Safeguard::AnswerWaits,
+            Outcome::Failed(_) => Safeguard::ErrorChecksStamp,
+            _ => Safeguard::ReadChecksStamp,
+        };
         if self.omits(safeguard) {
             self.answer_early(&mut done);
         }

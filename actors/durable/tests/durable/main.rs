@@ -3,6 +3,7 @@
 mod bench;
 mod bounds;
 mod erasure;
+mod errors;
 mod failures;
 mod fairness;
 mod interfaces;

@@ -71,7 +71,7 @@ impl Ledger {
     pub(super) fn returned(
         &mut self,
         kind: &'static str,
-        Request { key, message, once, token, .. }: &Request,
+        Request { key, message, is_tell, once, token, .. }: &Request,
         result: &Result<Arc<str>, DurableError>,
     ) {
         let actor = Actor::new(kind, key);
@@ -79,6 +79,11 @@ impl Ledger {
         match result {
             Ok(answer) if !call.is_answered => {
                 let what = format_args!("has no turn for the answer {answer} to {message}");
+                self.verdicts.report(ANSWERED_KEPT, &actor, what);
+            }
+            // An error can show a state too, and `answered` judges only those of turns.
+            Err(why @ DurableError::Failed(_)) if !is_tell && !call.is_answered => {
+                let what = format_args!("has no turn for the error of {message}: {why}");
                 self.verdicts.report(ANSWERED_KEPT, &actor, what);
             }
             // If the id has expired and was used again, an earlier try may have had an effect.
@@ -143,7 +148,7 @@ impl Ledger {
     fn check_ids(&mut self, commit: &Commit) {
         let swept = self.requests.swept.get(commit.kind).copied().unwrap_or(i64::MIN);
         let mut ids = BTreeSet::new();
-        for turn in self.turns_of(commit).iter().filter(|turn| turn.is_handled) {
+        for turn in self.turns_of(commit).iter().filter(|turn| turn.is_handled && turn.writes) {
             let Cause::Request(Request { message, once: Some((id, _)), .. }) = &turn.cause else {
                 continue;
             };
