@@ -55,7 +55,7 @@ impl<A: Durable> Actors<A> {
     }
 
     /// Asks under an id. Requests with the same key and id take effect once, and get the same answer. Umbel
-    /// repeats the request until its deadline.
+    /// repeats the request until its deadline, or until two holders have died with it.
     ///
     /// # Errors
     /// Returns a [`DurableError`].
@@ -98,7 +98,8 @@ impl<A: Durable> Actors<A> {
         is_tell: bool,
     ) -> Result<Arc<str>, DurableError> {
         let message = json::encode_message(&message);
-        self.client.call(Draft { key, id, message, is_tell }, self.within).await
+        let draft = Draft { key, id, message, is_tell, is_pure_read: false };
+        self.client.call(draft, self.within).await
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod direct;
 mod joining;
+mod losses;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +14,10 @@ use umbel_actors::__private::{FAR_OFF, after};
 use umbel_actors::Backoff;
 use umbel_actors::live::Start;
 
+use self::losses::Losses;
 use crate::DurableError::{self, Invalid, Unavailable, Unknown};
 use crate::feeds::Untyped;
+use crate::home::Holder;
 use crate::ids;
 use crate::inbox::Inbox;
 use crate::json;
@@ -44,6 +47,18 @@ pub(crate) struct Draft<'a> {
     pub(crate) id: Option<&'a str>,
     pub(crate) message: Result<Arc<str>, String>,
     pub(crate) is_tell: bool,
+    /// True for an ask whose method has no effect, so that it may run again.
+    pub(crate) is_pure_read: bool,
+}
+
+/// The failures after which a request is sent again. Any request is repeated after an [`Outcome::Later`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Repetition {
+    Never,
+    /// The request only reads, and is repeated if its answer is lost.
+    Read,
+    /// The request takes effect once under its id, and is repeated after any failure that may pass.
+    UnderId,
 }
 
 impl Client {
@@ -57,6 +72,7 @@ impl Client {
         draft: Draft<'_>,
         within: Duration,
     ) -> Result<Arc<str>, DurableError> {
+        let repetition = draft.repetition();
         let mut request = self.request(draft).map_err(Invalid)?;
         request.trace = self.shared.system.traces().and_then(|it| it.current()).map(Arc::new);
         let last_tells = &self.inbox.last_tells;
@@ -83,7 +99,7 @@ impl Client {
             Box::pin(self.follow(&request, direct, until)).await?;
             within = until - Instant::now();
         }
-        let result = self.retry(&request, within).await;
+        let result = self.retry(&request, repetition, within).await;
         self.observe(Step::Returned(&request, &result));
         if let (Some(flow), Ok(answer)) = (flow, &result) {
             last_tells.answered(flow, &request, answer);
@@ -112,13 +128,15 @@ impl Client {
         within: Duration,
     ) -> Result<u64, DurableError> {
         self.shared.store.queues().ok_or_else(|| Unavailable(lacks_queues().to_string()))?;
-        let draft = Draft { key, id: None, message: Ok(Arc::default()), is_tell: false };
+        let message = Ok(Arc::default());
+        let draft = Draft { key, id: None, message, is_tell: false, is_pure_read: false };
         let request = Request { erases: Some(scope), ..self.request(draft).map_err(Invalid)? };
-        let count = self.retry(&request, within.min(FAR_OFF)).await?;
+        let count = self.retry(&request, Repetition::Never, within.min(FAR_OFF)).await?;
         count.parse().map_err(|_| Unknown(format!("{count} is no number")))
     }
 
-    fn request(&self, Draft { key, id, message, is_tell }: Draft<'_>) -> Result<Request, String> {
+    fn request(&self, draft: Draft<'_>) -> Result<Request, String> {
+        let Draft { key, id, message, is_tell, .. } = draft;
         let (key, message) = (limits::name("key", key)?, message?);
         let id = id.map(|id| limits::name("id", id)).transpose()?;
         let once = id.map(|id| (id, (json::digest(&message) ^ u64::from(is_tell)).cast_signed()));
@@ -126,11 +144,20 @@ impl Client {
         Ok(Request { key, message, is_tell, once, token, after: None, trace: None, erases: None })
     }
 
-    async fn retry(&self, request: &Request, within: Duration) -> Result<Arc<str>, DurableError> {
+    async fn retry(
+        &self,
+        request: &Request,
+        repetition: Repetition,
+        within: Duration,
+    ) -> Result<Arc<str>, DurableError> {
         let (began, mut is_in_doubt, mut tries) = (Instant::now(), false, 0);
         let mut left = within;
+        let mut losses = Losses::default();
         loop {
-            let mut outcome = self.send(request.clone(), left).await;
+            let mut outcome = match self.send(request.clone(), repetition, left).await {
+                Ok(outcome) => outcome,
+                Err(holder) => losses.add(self, request, holder),
+            };
             if matches!(outcome, Outcome::Later(_)) && began.elapsed() + 2 * margin(within) < within
             {
                 let left = within.saturating_sub(began.elapsed());
@@ -156,12 +183,11 @@ impl Client {
                 Outcome::Later(why) | Outcome::Full(why) => (Unavailable(why), true),
                 Outcome::Inconclusive(why) => (Unknown(why), false),
                 Outcome::Failed(why) => {
-                    let repeats =
-                        request.once.is_some() && matches!(why, Unavailable(_) | Unknown(_));
+                    let repeats = repetition.follows(&why);
                     (why, repeats)
                 }
             };
-            is_in_doubt |= !why.was_not_handled();
+            is_in_doubt |= repetition != Repetition::Read && !why.was_not_handled();
             tries += 1;
             let pause = PAUSES.ceiling(tries);
             let has_time = began.elapsed() + pause + 2 * margin(within) < within;
@@ -177,19 +203,30 @@ impl Client {
         }
     }
 
-    async fn send(&self, request: Request, within: Duration) -> Outcome {
+    /// Makes one try. The error names a holder that was lost with a request that may be repeated.
+    async fn send(
+        &self,
+        request: Request,
+        repetition: Repetition,
+        within: Duration,
+    ) -> Result<Outcome, Holder> {
         if let Some(cluster) = &self.shared.cluster
             && !self.inbox.holds(shard_of(&request.key))
         {
-            return cluster.send(self.kind, request.marked(), within).await.unmarked();
+            let outcome = match repetition {
+                Repetition::Never => cluster.send(self.kind, request.marked(), within).await,
+                _ => cluster.send_repeatable(self.kind, request.marked(), within).await?,
+            };
+            return Ok(outcome.unmarked());
         }
         let (caller, outcome) = oneshot::channel();
         self.inbox.submit(request, within, Caller::Local(caller));
-        Outcome::Failed(Unknown(match timeout(within, outcome).await {
-            Ok(Ok(outcome)) => return outcome,
-            Ok(Err(_)) => "the worker of the actor has stopped".into(),
-            Err(_) => "the turn or its commit has not ended before the deadline".into(),
-        }))
+        let why = match timeout(within, outcome).await {
+            Ok(Ok(outcome)) => return Ok(outcome),
+            Ok(Err(_)) => "the worker of the actor has stopped",
+            Err(_) => "the turn or its commit has not ended before the deadline",
+        };
+        Ok(Outcome::Failed(Unknown(why.into())))
     }
 
     fn observe(&self, step: Step<'_>) {
@@ -201,6 +238,25 @@ impl Client {
     fn omits(&self, safeguard: Safeguard) -> bool {
         cfg!(feature = "mutants")
             && self.shared.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
+    }
+}
+
+impl Draft<'_> {
+    fn repetition(&self) -> Repetition {
+        match self.id {
+            Some(_) => Repetition::UnderId,
+            None if self.is_pure_read => Repetition::Read,
+            None => Repetition::Never,
+        }
+    }
+}
+
+impl Repetition {
+    fn follows(self, failure: &DurableError) -> bool {
+        matches!(
+            (self, failure),
+            (Self::UnderId, Unavailable(_) | Unknown(_)) | (Self::Read, Unknown(_))
+        )
     }
 }
 

@@ -83,8 +83,30 @@ pub trait Cluster: HintTopics + 'static {
         within: Duration,
     ) -> BoxFuture<'_, Outcome>;
 
+    /// Sends a request that may be repeated, as [`send`](Self::send) does. The wait also ends if the holder is replaced.
+    ///
+    /// The error names the holder, if that may have got the request and is no longer in reach.
+    fn send_repeatable(
+        &self,
+        kind: &'static str,
+        request: Request,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Outcome, Holder>>;
+
+    /// Returns whether this node has heard from a process in the last few seconds, and is still linked with it.
+    fn hears(&self, holder: &Holder) -> bool;
+
     /// Notifies the holder of a shard that it has new mail. The hint may be lost.
     fn hint(&self, kind: &'static str, shard: u8);
+}
+
+/// A process that has held a shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder {
+    /// The name of its node.
+    pub node: String,
+    /// Its incarnation, if that is known.
+    pub incarnation: Option<u64>,
 }
 
 /// The reason why durable actors were not started.

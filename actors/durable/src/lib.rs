@@ -107,7 +107,7 @@ pub use self::when::When;
 pub mod __private {
     pub use crate::compat::{AFTER_REFUSAL, MARK, POSTPONED, Request};
     pub use crate::hints::{Hint, HintTopics, NewEvents, Received};
-    pub use crate::home::Cluster;
+    pub use crate::home::{Cluster, Holder};
     pub use crate::inbox::{Inbox, Tenure};
     pub use crate::json::encode_message;
     pub use crate::kinds::OwnedKind;

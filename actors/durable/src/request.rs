@@ -96,7 +96,8 @@ pub enum Outcome {
     Failed(DurableError),
     /// The holder has no room. The request may be sent again, but a tell must not bypass the holder.
     Full(String),
-    /// The turn is undone, and its method states that its other effects are unknown. The request is not sent again.
+    /// The effects are unknown, and the request is not sent again. A holder sends this for a turn that is undone, and
+    /// whose method states that class.
     ///
     /// Release 0.1.1 cannot decode this, and so also takes the outcome for unknown.
     Inconclusive(String),

@@ -75,6 +75,10 @@ pub trait Method<A: Interface>: Sized + Send + 'static {
     #[doc(hidden)]
     const ONLY_READS: bool = false;
 
+    /// True if the method takes `&self`, is not `async` and has no context. A durable actor may then run it again.
+    #[doc(hidden)]
+    const IS_PURE_READ: bool = false;
+
     /// The kind of its answer: a [`Value`](super::Value), or a [`Fallible`](super::Fallible) one.
     type Returns: Returns;
 

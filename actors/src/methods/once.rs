@@ -28,8 +28,9 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     /// Gives the call to a durable actor an id of at most 256 bytes. Calls with the same key and id take
     /// effect once, and get the same answer.
     ///
-    /// Umbel repeats such a call until its deadline, so it survives the death of a node. The caller may
-    /// repeat it, too, for as long as the actor keeps its answers: by default for 24 hours.
+    /// Umbel repeats such a call until its deadline, so it survives the death of a node. It gives up after two
+    /// holders have died with the call, which may be the cause. The caller may repeat it, too, for as long as the
+    /// actor keeps its answers: by default for 24 hours.
     pub fn once(self, id: impl fmt::Display) -> Once<'a, A, M>
     where
         A: Deduplicates,

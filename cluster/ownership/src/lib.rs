@@ -84,6 +84,8 @@ pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, Vot
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use umbel_protocol::NodeId;
+
     pub use crate::declaration::{Declaration, find_singleton, lease_returns, withdraw_entities};
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;
@@ -92,7 +94,7 @@ pub mod __private {
     pub use crate::log::shared::{Found, LogError, Write};
     pub use crate::long_moves::{MovingHolder, fail_early, set_jobs};
     pub use crate::ownership::{compare_database, require_database};
-    pub use crate::revocable::{held_shards, holder_replaced};
+    pub use crate::revocable::{hears, held_shards, holder_of, holder_replaced};
 
     pub mod probe {
         pub use crate::probe::*;

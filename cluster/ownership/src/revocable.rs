@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel_grants::Key;
+use umbel_protocol::NodeId;
 
 use crate::entities::{AsyncEntity, Entities};
 use crate::holding::shared::Shared;
@@ -27,13 +28,28 @@ pub async fn held_shards(owned: &Ownership, name: &str) -> BTreeSet<u16> {
         .collect()
 }
 
-/// Returns when a shard was taken from a holder whose link is still open. An ask would wait for the end of that link.
-pub async fn holder_replaced<E: AsyncEntity>(entities: &Entities<E>, shard: u16) {
-    let (shared, key) = entities.row(shard);
-    replaced(shared, &key).await;
+/// Returns whether this node is linked with an incarnation, and has a recent status of it.
+#[must_use]
+pub fn hears(owned: &Ownership, node: &NodeId) -> bool {
+    owned.shared.links.has(node)
 }
 
-async fn replaced(shared: &Shared, key: &Key) {
+/// Returns the holder of a shard, as far as this node knows.
+#[must_use]
+pub fn holder_of<E: AsyncEntity>(entities: &Entities<E>, shard: u16) -> Option<NodeId> {
+    let (shared, key) = entities.row(shard);
+    shared.state.lock().table.holder(&key).map(|(node, _)| node.clone())
+}
+
+/// Waits until a shard was taken from a holder whose link is still open. An ask would wait for the end of that link.
+///
+/// Returns that holder, unless it has never opened the shard, and so has got no message for it.
+pub async fn holder_replaced<E: AsyncEntity>(entities: &Entities<E>, shard: u16) -> Option<NodeId> {
+    let (shared, key) = entities.row(shard);
+    replaced(shared, &key).await
+}
+
+async fn replaced(shared: &Shared, key: &Key) -> Option<NodeId> {
     let holder = || shared.state.lock().table.holder(key).map(|(node, it)| (node.clone(), it));
     let mut last = holder();
     loop {
@@ -44,7 +60,7 @@ async fn replaced(shared: &Shared, key: &Key) {
             && grant.follows.is_none()
             && shared.node.linked().contains(&former)
         {
-            return;
+            return ended.actor.map(|_| former);
         }
     }
 }

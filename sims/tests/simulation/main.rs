@@ -37,6 +37,8 @@ mod journal;
 mod leases;
 mod leavings;
 mod life_cycle;
+#[cfg(feature = "command")]
+mod lost_holders;
 mod mutants;
 mod network;
 mod operations;

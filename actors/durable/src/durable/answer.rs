@@ -18,7 +18,11 @@ use crate::{DurableError, json};
 pub struct Json(Box<RawValue>);
 
 /// The way from a stored answer to the caller of a method.
-pub struct Answerer(pub(super) Option<Box<Deliver>>);
+pub struct Answerer {
+    /// `None` for a tell.
+    pub(super) deliver: Option<Box<Deliver>>,
+    pub(super) is_pure_read: bool,
+}
 
 type Deliver = dyn FnOnce(&str) -> Result<(), DurableError> + Send;
 
@@ -51,9 +55,10 @@ impl Answerer {
         responder: Responder<A, M>,
     ) -> Self {
         if responder.is_told() {
-            return Self(None);
+            return Self { deliver: None, is_pure_read: false };
         }
-        Self(Some(Box::new(|json| decode_answer(json).map(|result| responder.send_result(result)))))
+        let deliver = |json: &str| decode_answer(json).map(|result| responder.send_result(result));
+        Self { deliver: Some(Box::new(deliver)), is_pure_read: M::IS_PURE_READ }
     }
 }
 

@@ -75,10 +75,10 @@ impl Reference {
     fn request<'a>(
         &'a self,
         id: Option<&'a str>,
-        Encoded { message, answerer: Answerer(deliver) }: Encoded,
+        Encoded { message, answerer: Answerer { deliver, is_pure_read } }: Encoded,
         within: Option<Duration>,
     ) -> BoxFuture<'a, Result<(), Error>> {
-        let draft = Draft { key: &self.key, id, message, is_tell: deliver.is_none() };
+        let draft = Draft { key: &self.key, id, message, is_tell: deliver.is_none(), is_pure_read };
         Box::pin(async move {
             let client = self.client.as_ref().ok_or_else(|| {
                 DurableError::Invalid(format!(

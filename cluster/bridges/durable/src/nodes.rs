@@ -11,12 +11,14 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{AskError, System};
-use umbel_durable::__private::{Cluster, Hint, HintTopics, Inbox, Outcome, Received, Request};
+use umbel_durable::__private::{
+    Cluster, Hint, HintTopics, Holder, Inbox, Outcome, Received, Request,
+};
 use umbel_durable::store::{Deployment, SHARDS, shard_of};
 use umbel_durable::{DurableError, Failover, Home, StartError, Store};
 use umbel_ownership::__private::{
-    DATABASE, MovingHolder, compare_database, fail_early, held_shards, holder_replaced,
-    lease_returns, require_database, set_jobs, withdraw_entities,
+    DATABASE, MovingHolder, NodeId, compare_database, fail_early, hears, held_shards, holder_of,
+    holder_replaced, lease_returns, require_database, set_jobs, withdraw_entities,
 };
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
@@ -104,6 +106,54 @@ impl Nodes {
         let shards = found.ok_or_else(|| format!("no node runs the durable actors `{kind}`"))?;
         self.known.lock().kinds.insert(kind, shards.clone());
         Ok(shards)
+    }
+
+    /// Finds the shards for a request. The error is the outcome of that request.
+    async fn find_for(
+        &self,
+        kind: &'static str,
+        request: &Request,
+        within: Duration,
+    ) -> Result<Entities<Shard>, Outcome> {
+        let within = if request.is_tell { within.min(TELL_FINDS_WITHIN) } else { within };
+        let late = |_| Err("the leader of the cluster has not answered".into());
+        let found = timeout(within, self.find(kind)).await.unwrap_or_else(late);
+        found.map_err(|why| self.later(kind, request, why))
+    }
+
+    /// Returns the outcome of a request that no holder will handle.
+    fn later(&self, kind: &str, request: &Request, mut why: String) -> Outcome {
+        if request.is_tell && self.differs(kind) {
+            why.push_str(OTHER_DATABASE);
+        }
+        Outcome::Later(why)
+    }
+
+    /// Converts the result of an ask to the outcome of its request.
+    fn outcome(&self, kind: &str, request: &Request, answer: Result<Outcome, AskError>) -> Outcome {
+        let later = |why| self.later(kind, request, why);
+        match answer {
+            Ok(outcome) => outcome,
+            // These errors name the time of this attempt, which is not the caller's deadline.
+            Err(AskError::TimedOut(_)) => {
+                Outcome::Failed(DurableError::Unknown("no answer before the deadline".into()))
+            }
+            Err(AskError::NoRoom(_)) => {
+                later("the actor was busy or without a reachable holder until the deadline".into())
+            }
+            Err(AskError::NoOwner | AskError::Restarting) => later(format!(
+                "the actor has no holder: it moves, no node runs `{kind}`, or this node has no lease"
+            )),
+            Err(why) => {
+                // The error of durable actors says itself whether the request has taken effect.
+                let text = why.to_string();
+                let cause = text.split("; ").next().unwrap_or_default().to_owned();
+                match why.was_not_handled() {
+                    true => later(cause),
+                    false => Outcome::Failed(DurableError::Unknown(cause)),
+                }
+            }
+        }
     }
 
     async fn declare(&self, kind: &'static str, inbox: &Arc<Inbox>) -> Result<(), OwnershipError> {
@@ -292,54 +342,54 @@ impl Cluster for Nodes {
     ) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
             let began = Instant::now();
-            let is_tell = request.is_tell;
-            let later = |mut why: String| {
-                if is_tell && self.differs(kind) {
-                    why.push_str(OTHER_DATABASE);
-                }
-                Outcome::Later(why)
+            let shards = match self.find_for(kind, &request, within).await {
+                Ok(shards) => shards,
+                Err(outcome) => return outcome,
             };
-            let finds_within = if is_tell { within.min(TELL_FINDS_WITHIN) } else { within };
-            let shards = match timeout(finds_within, self.find(kind)).await {
-                Ok(Ok(shards)) => shards,
-                Ok(Err(why)) => return later(why),
-                Err(_) => {
-                    return later("the leader of the cluster has not answered".into());
-                }
+            let (key, left) =
+                (self.keys.of(shard_of(&request.key)), within.saturating_sub(began.elapsed()));
+            let answer = ask(&shards, key, &request, left).await;
+            self.outcome(kind, &request, answer)
+        })
+    }
+
+    fn send_repeatable(
+        &self,
+        kind: &'static str,
+        request: Request,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Outcome, Holder>> {
+        Box::pin(async move {
+            let began = Instant::now();
+            let shards = match self.find_for(kind, &request, within).await {
+                Ok(shards) => shards,
+                Err(outcome) => return Ok(outcome),
             };
-            let (shard, may_repeat) = (shard_of(&request.key), request.once.is_some());
+            let shard = shard_of(&request.key);
             let (key, left) = (self.keys.of(shard), within.saturating_sub(began.elapsed()));
-            let answer = tokio::select! {
+            let current = || holder_of(&shards, shard.into());
+            // The request cannot be the cause of a silence that has begun before it.
+            let silent = current().filter(|it| !hears(&self.owned, it));
+            let lost = tokio::select! {
                 biased;
-                answer = ask(&shards, key, request, left) => answer,
-                // Any other request can only wait for the answer of the former holder.
-                () = holder_replaced(&shards, shard.into()), if may_repeat => {
-                    return Outcome::Failed(DurableError::Unknown("its holder was replaced".into()));
-                }
-            };
-            match answer {
-                Ok(outcome) => outcome,
-                // These errors name the time of this attempt, which is not the caller's deadline.
-                Err(AskError::TimedOut(_)) => {
-                    Outcome::Failed(DurableError::Unknown("no answer before the deadline".into()))
-                }
-                Err(AskError::NoRoom(_)) => later(
-                    "the actor was busy or without a reachable holder until the deadline".into(),
-                ),
-                Err(AskError::NoOwner | AskError::Restarting) => later(format!(
-                    "the actor has no holder: it moves, no node runs `{kind}`, or this node has no lease"
-                )),
-                Err(why) => {
-                    // The error of durable actors says itself whether the request has taken effect.
-                    let text = why.to_string();
-                    let cause = text.split("; ").next().unwrap_or_default().to_owned();
-                    match why.was_not_handled() {
-                        true => later(cause),
-                        false => Outcome::Failed(DurableError::Unknown(cause)),
+                answer = ask(&shards, key, &request, left) => match answer {
+                    Err(AskError::LinkLost(node)) => {
+                        let known = current().filter(|it| it.name.as_str() == node);
+                        Some(Holder { node, incarnation: known.map(|it| it.incarnation.0) })
                     }
-                }
+                    answer => return Ok(self.outcome(kind, &request, answer)),
+                },
+                former = holder_replaced(&shards, shard.into()) => former.as_ref().map(holder),
+            };
+            match lost.filter(|lost| silent.is_none_or(|it| it.name.as_str() != lost.node)) {
+                Some(lost) => Err(lost),
+                None => Ok(Outcome::Failed(DurableError::Unknown("its holder was lost".into()))),
             }
         })
+    }
+
+    fn hears(&self, process: &Holder) -> bool {
+        self.owned.node().linked().iter().any(|it| holder(it) == *process && hears(&self.owned, it))
     }
 
     fn hint(&self, kind: &'static str, shard: u8) {
@@ -360,7 +410,7 @@ impl Cluster for Nodes {
 async fn ask(
     shards: &Entities<Shard>,
     key: u16,
-    request: Request,
+    request: &Request,
     within: Duration,
 ) -> Result<Outcome, AskError> {
     let began = Instant::now();
@@ -372,9 +422,13 @@ async fn ask(
     if matches!(answer, Err(AskError::NoOwner))
         && let Some(holder) = MovingHolder::of(shards, shard_of(&request.key).into())
     {
-        return Box::pin(jobs::ask(holder, &request, within.saturating_sub(began.elapsed()))).await;
+        return Box::pin(jobs::ask(holder, request, within.saturating_sub(began.elapsed()))).await;
     }
     answer
+}
+
+fn holder(node: &NodeId) -> Holder {
+    Holder { node: node.name.to_string(), incarnation: Some(node.incarnation.0) }
 }
 
 /// Returns the name of the entities of a kind.

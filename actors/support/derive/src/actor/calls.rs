@@ -183,6 +183,7 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
         )
     });
     let only_reads = only_reads(method);
+    let is_pure_read = method.is_pure_read();
     let watchable = only_reads.then(|| watchable(block, method));
     let (answer, error) = (&method.answer, error_in_answer());
     let error_in = quote! {
@@ -200,6 +201,7 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
             const NAME: &'static str = #name;
             const INDEX: usize = #index;
             const ONLY_READS: bool = #only_reads;
+            const IS_PURE_READ: bool = #is_pure_read;
             #takes_reply
             type Returns = #returns;
 

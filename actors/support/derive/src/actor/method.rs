@@ -129,6 +129,11 @@ impl Method {
         self.parameters.iter().any(|parameter| matches!(parameter, Parameter::Reply(_)))
     }
 
+    /// Returns whether the method only computes its answer from the state and its arguments.
+    pub(super) fn is_pure_read(&self) -> bool {
+        !self.is_mutable && !self.is_async && self.arguments().count() == self.parameters.len()
+    }
+
     pub(super) fn is_local(&self) -> bool {
         self.marks.local.is_some()
     }

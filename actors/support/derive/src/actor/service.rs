@@ -9,7 +9,7 @@ use syn::{Generics, Ident, Visibility, parse_quote};
 use super::advice::{if_feature, need_feature};
 use super::block::Block;
 use super::calls::request_definition;
-use super::method::{Argument, Method, Parameter};
+use super::method::{Argument, Method};
 use super::quiet;
 use super::spans::at;
 
@@ -49,8 +49,7 @@ fn keyed(block: &Block) -> TokenStream {
         let copies = method.arguments().map(|Argument { ident, of, .. }| {
             at(of.span(), quote!(#ident: ::umbel::__private::copy(&self.#ident)))
         });
-        let takes_turn = method.parameters.iter().any(|it| matches!(it, Parameter::Context(_)));
-        let has_effects = method.is_mutable || method.is_async || takes_turn;
+        let has_effects = !method.is_pure_read();
         let here = |tokens| at(method.answer.span(), tokens);
         additions.extend(here(quote!(let methods = methods.on_keyed::<#ident>();)));
         methods.extend(here(request(block, method)));
