@@ -30,6 +30,7 @@ use crate::lane::{ControlMessage, ControlSender, LaneHost, OpenAsks, Publication
 use crate::members::Members;
 use crate::owner::Owner;
 use crate::peer::Peer;
+use crate::peer_labels::PeerLabels;
 use crate::presence::Rooms;
 use crate::refusals::Refusals;
 use crate::registry::{CheckedActors, FollowedNames, LostEntries, Watchers};
@@ -59,6 +60,7 @@ pub(crate) struct NodeContext {
     me: ArcSwap<NodeId>,
     pub(crate) config: NodeConfig,
     pub(crate) refusals: Refusals,
+    peer_labels: PeerLabels,
     /// Number of connections replaced since the start.
     pub(crate) renewals: AtomicU64,
     /// The address that other nodes dial. `None` until the node listens.
@@ -142,6 +144,7 @@ impl NodeContext {
             me: ArcSwap::from_pointee(me),
             config,
             refusals: Refusals::default(),
+            peer_labels: PeerLabels::default(),
             renewals: AtomicU64::new(0),
             on_gone: Mutex::default(),
             listen: RwLock::default(),
@@ -429,6 +432,10 @@ impl LaneHost for NodeContext {
         let name = NodeName::new(&path.node).map_err(|why| WireError::BadNode(why.to_string()))?;
         let id = NodeId { name, incarnation: Incarnation(path.incarnation) };
         Ok(self.import_from(&id, path.actor))
+    }
+
+    fn label_of(&self, peer: &Arc<str>) -> Arc<str> {
+        self.peer_labels.of(peer)
     }
 
     fn owner(&self) -> Option<Arc<dyn Any + Send + Sync>> {

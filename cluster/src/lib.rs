@@ -86,6 +86,7 @@ mod node;
 mod observe;
 mod owner;
 mod peer;
+mod peer_labels;
 mod presence;
 mod refusals;
 pub mod registry;

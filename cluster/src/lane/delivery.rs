@@ -30,7 +30,7 @@ pub(super) fn published<R>(trace: Option<TraceContext>, hand_out: impl FnOnce() 
 /// are only counted.
 pub(super) fn report_undeliverable(lane: &DataLane, actor: u64, why: Unanswered) {
     if why == Unanswered::Expired {
-        metrics::counter!("umbel_questions_skipped_total", "peer" => lane.peer.clone())
+        metrics::counter!("umbel_questions_skipped_total", "peer" => lane.host.label_of(&lane.peer))
             .increment(1);
         return;
     }

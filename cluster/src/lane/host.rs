@@ -52,6 +52,11 @@ pub(crate) trait LaneHost: Send + Sync + 'static {
         None
     }
 
+    /// Returns the label of a peer in metrics.
+    fn label_of(&self, peer: &Arc<str>) -> Arc<str> {
+        peer.clone()
+    }
+
     /// Reports a message that could not be delivered.
     fn dead_letter(&self, letter: DeadLetter);
 }
