@@ -25,6 +25,7 @@ mod files;
 mod ledger;
 mod name;
 mod revocation;
+pub(crate) mod secret;
 mod view;
 
 pub use authority::{Authority, IssueOptions};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use rcgen::string::Ia5String;
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
 };
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
@@ -91,6 +91,27 @@ impl Authority {
     /// Returns [`CertsError::Making`] if there is no entropy.
     pub fn create(cluster: ClusterName) -> Result<Self, CertsError> {
         let validity = Validity::starting(now()?, AUTHORITY_LASTS)?;
+        Self::certified_by(cluster, validity, |params, key| Ok(params.self_signed(key)?.pem()))
+    }
+
+    /// Creates an intermediate authority, which has one certificate from each of the roots.
+    pub(super) fn create_below(
+        roots: &[CertifiedIssuer<'static, KeyPair>],
+        cluster: ClusterName,
+        at: UnixTime,
+        lasts: Duration,
+    ) -> Result<Self, CertsError> {
+        Self::certified_by(cluster, Validity::starting(at, lasts)?, |params, key| {
+            roots.iter().map(|root| Ok(params.signed_by(key, root)?.pem())).collect()
+        })
+    }
+
+    /// Creates an authority with a new key. `certify` returns its certificates as PEM.
+    fn certified_by(
+        cluster: ClusterName,
+        validity: Validity,
+        certify: impl FnOnce(&CertificateParams, &KeyPair) -> Result<String, rcgen::Error>,
+    ) -> Result<Self, CertsError> {
         let key = new_key()?;
         let mut params = params(validity)?;
         // Give each authority a unique name, even within a cluster. Otherwise a verifier would
@@ -104,7 +125,7 @@ impl Authority {
         params.subject_alt_names = vec![uri(&format!("umbel://{cluster}"))?];
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let certificate_pem = params.self_signed(&key).map_err(creation_error)?.pem();
+        let certificate_pem = certify(&params, &key).map_err(creation_error)?;
         let key_pem = key.serialize_pem();
         Ok(Self { cluster, validity, certificate_pem, key_pem, issuer: Issuer::new(params, key) })
     }

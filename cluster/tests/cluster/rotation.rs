@@ -2,6 +2,7 @@
 //! age while nodes work.
 
 mod age;
+mod secret;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
