@@ -80,7 +80,7 @@ impl AppBuilder {
     /// Prepares the application for a test. It reads no environment, file of settings or signal, and installs no log.
     ///
     /// It keeps its files in `folder`, and takes free ports on loopback. Applications with the same folder form a
-    /// development cluster, unless their [settings](Self::setting) have another `app.mode` or certificates.
+    /// development cluster, unless their [settings](Self::setting) have another `app.mode`, a secret or certificates.
     pub fn isolated(mut self, folder: impl AsRef<Path>) -> Self {
         self.place = Place::Isolated(folder.as_ref().to_owned());
         self

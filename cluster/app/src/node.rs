@@ -1,5 +1,6 @@
 //! The node of an application, and its ownership.
 
+mod replica;
 mod settings;
 mod slot;
 
@@ -15,6 +16,7 @@ use umbel_cluster::{
 use umbel_hosting::{CertificateFiles, HostError};
 use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
 
+use self::replica::Replica;
 use self::slot::{Neighbours, Slot};
 use crate::app::App;
 use crate::builder::AppBuilder;
@@ -83,21 +85,23 @@ impl NodePlan {
     ) -> Result<(Process, Running), AppError> {
         let observe = settings.observe()?;
         let files = settings.certificates();
+        let replica = Replica::of(settings).await?;
         let mut slot = None;
         let mut system = None;
         let builder = match self.simulated {
             Some(builder) => builder,
             None => {
-                let (name, builder) = match &files {
-                    Some(files) => {
+                let (name, builder) = match (&replica, &files) {
+                    (Some(replica), _) => (replica.name.clone(), replica.node()?),
+                    (None, Some(files)) => {
                         let credentials = files.load().map_err(AppError::start)?;
                         (
                             credentials.identity().node.clone(),
                             Node::builder().credentials(credentials),
                         )
                     }
-                    None if settings.deployment == Deployment::Alone => alone(settings)?,
-                    None => {
+                    (None, None) if settings.deployment == Deployment::Alone => alone(settings)?,
+                    (None, None) => {
                         let name = &slot.insert(Slot::take(settings)?).name;
                         (name.clone(), development(name, settings)?)
                     }
@@ -105,7 +109,10 @@ impl NodePlan {
                 builder.system(system.insert(start_system(name.as_str(), settings)).clone())
             }
         };
-        let builder = settings.node(builder, observe);
+        let mut builder = settings.node(builder, observe);
+        if let Some(replica) = &replica {
+            builder = builder.listen(&replica.listen);
+        }
         let builder = self.changes.into_iter().fold(builder, |it, change| change(it));
         #[cfg(feature = "database")]
         let (builder, members) =
@@ -117,6 +124,11 @@ impl NodePlan {
             };
         let started = async {
             let (node, running) = host(builder, files, settings).await.map_err(AppError::start)?;
+            if let Some(Replica { name, roots, .. }) = replica {
+                let address = node.address().unwrap_or_default();
+                tracing::info!(target: "umbel", "this replica is the node {name}, at {address}");
+                roots.keep_renewing(node.clone());
+            }
             if let Some(mut slot) = slot {
                 slot.announce(&node.address().unwrap_or_default())?;
                 closing.finally(move || drop(slot));
@@ -247,12 +259,17 @@ pub(crate) async fn start_ownership(
     }
     let starting = shared_log(builder).start();
     if !is_alone {
-        return starting.await.map_err(AppError::start);
+        return match starting.await.map_err(AppError::start) {
+            Err(why) if settings.cluster.secret.is_some() => {
+                Err(replica::explain(&process.node, why).await)
+            }
+            started => started,
+        };
     }
     let what = || "the end of the process that has used this database last".to_owned();
     progress.waiting_for(what, starting).await.map_err(|why| match why {
         StartError::NoQuorum { waited, .. } => AppError::Start(format!(
-            "for {waited:?}, the database was away or in use by another process; stop that process first, or give both `cluster.certificates`"
+            "for {waited:?}, the database was away or in use by another process; stop that process first, or give both the same `cluster.secret`"
         )),
         why => AppError::start(why),
     })

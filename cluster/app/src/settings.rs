@@ -77,7 +77,7 @@ impl Settings {
         let deployment = match (app.mode, &place) {
             (_, Place::Simulated(_)) => Deployment::Cluster,
             (Some(Mode::Development), _) => Deployment::Development,
-            _ if cluster.certificates.is_some() => Deployment::Cluster,
+            _ if cluster.certificates.is_some() || cluster.secret.is_some() => Deployment::Cluster,
             (Some(_), _) => Deployment::Alone,
             (None, Place::Process) if is_deployed(&config) => Deployment::Alone,
             (None, _) => Deployment::Development,
@@ -122,6 +122,16 @@ impl Settings {
         false
     }
 
+    /// Returns the servers of the database that are not behind a Unix socket.
+    #[cfg(feature = "ownership")]
+    pub(crate) fn database_hosts(&self) -> Vec<String> {
+        #[cfg(feature = "database")]
+        if let Some(database) = &self.config.database {
+            return umbel_database::__private::network_hosts(&database.url);
+        }
+        Vec::new()
+    }
+
     /// Resolves a path of the settings.
     pub(crate) fn path(&self, path: impl AsRef<Path>) -> PathBuf {
         match &self.place {
@@ -147,6 +157,10 @@ impl Settings {
     pub(crate) fn folder_of(&self, node: &str) -> PathBuf {
         if self.app.folder.is_some() && self.deployment != Deployment::Development {
             return self.folder();
+        }
+        // A replica has another name after each start.
+        if self.cluster.secret.is_some() {
+            return self.folder().join(self.node_name(1));
         }
         self.folder().join(node)
     }

@@ -146,4 +146,5 @@ pub mod __private {
     pub use crate::operation::begin_long_operation;
     pub use crate::statements::Statements;
     pub use crate::transaction::has_ended_early;
+    pub use crate::url::network_hosts;
 }

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use sqlx::any::AnyConnectOptions;
+use sqlx::postgres::PgConnectOptions;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
@@ -260,6 +261,19 @@ impl DatabaseUrl {
                 }
                 sqlx::ConnectOptions::from_url(url)
             }
+        }
+    }
+}
+
+/// Returns the names or addresses of the URL's servers, except those behind a Unix socket.
+pub fn network_hosts(url: &DatabaseUrl) -> Vec<String> {
+    match &url.location {
+        Location::File { .. } | Location::Memory => Vec::new(),
+        Location::Servers(hosts) => hosts.urls.iter().flat_map(network_hosts).collect(),
+        Location::Server(url) => {
+            let options = <PgConnectOptions as sqlx::ConnectOptions>::from_url(url).ok();
+            let options = options.filter(|it| it.get_socket().is_none());
+            Vec::from_iter(options.map(|it| it.get_host().to_owned()))
         }
     }
 }

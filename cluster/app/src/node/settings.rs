@@ -47,6 +47,9 @@ impl Settings {
         let has_seeds = !cluster.join.is_empty() || cluster.dns.is_some();
         let has_address = cluster.listen.is_some() || cluster.advertise.is_some();
         let has_shared_log = cfg!(feature = "durable") && self.has_postgres();
+        if cluster.secret.is_some() {
+            self.check_replica(has_shared_log)?;
+        }
         match self.deployment {
             _ if cluster.non_voting && !has_voters => {
                 Err("`cluster.non_voting` needs `cluster.voters`")
@@ -61,9 +64,9 @@ impl Settings {
                 Err("`cluster.voters` needs `cluster.certificates`")
             }
             Deployment::Alone if has_voters || has_seeds || has_address => Err(
-                "a production cluster needs `cluster.certificates`; for nodes on one machine, set `app.mode` to \"development\"",
+                "a production cluster needs `cluster.secret` or `cluster.certificates`; for nodes on one machine, set `app.mode` to \"development\"",
             ),
-            Deployment::Cluster if cluster.listen.is_none() => Err(
+            Deployment::Cluster if cluster.listen.is_none() && cluster.secret.is_none() => Err(
                 "set `cluster.listen` to a host:port of this machine that the other nodes can reach",
             ),
             Deployment::Cluster if !has_voters && !has_shared_log => Err(
@@ -77,6 +80,28 @@ impl Settings {
                 )
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Refuses settings that do not fit `cluster.secret`.
+    fn check_replica(&self, has_shared_log: bool) -> Result<(), &'static str> {
+        let cluster = &self.cluster;
+        if self.deployment == Deployment::Development {
+            Err("a development node needs no secret: remove `app.mode` or `cluster.secret`")
+        } else if cluster.certificates.is_some() {
+            Err("set either `cluster.secret` or `cluster.certificates`")
+        } else if !cluster.voters.is_empty() {
+            Err(
+                "`cluster.voters` needs fixed names: use `cluster.certificates` instead of `cluster.secret`",
+            )
+        } else if cluster.node.is_some() {
+            Err("with `cluster.secret`, each replica names itself: remove `cluster.node`")
+        } else if !has_shared_log {
+            Err(
+                "`cluster.secret` needs PostgreSQL in DATABASE_URL, and the feature `durable` of umbel",
+            )
+        } else {
+            Ok(())
         }
     }
 

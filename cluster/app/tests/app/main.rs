@@ -21,4 +21,5 @@ mod owned;
 mod pgbouncer;
 mod presence;
 mod processes;
+mod replicas;
 mod stored;

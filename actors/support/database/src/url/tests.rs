@@ -186,3 +186,18 @@ fn a_deserialization_error_does_not_repeat_the_password() {
     let text = serde_json::from_str::<DatabaseUrl>(wrong).unwrap_err().to_string();
     assert!(text.contains("PostgreSQL") && !text.contains("secret"), "{text}");
 }
+
+#[test]
+fn the_network_hosts_of_a_url_are_those_that_the_driver_dials() {
+    for (url, hosts) in [
+        ("postgres://shop@db.example.org:6432/shop", &["db.example.org"][..]),
+        ("postgres://[fd00::1]/shop", &["fd00::1"]),
+        ("postgres://ignored/shop?hostaddr=10.0.0.1", &["10.0.0.1"]),
+        ("postgres://one:5432,two:5433/shop", &["one", "two"]),
+        ("postgres:///shop?host=/run/postgresql", &[]),
+        ("postgres://%2Frun%2Fpostgresql/shop", &[]),
+        ("sqlite:shop.db", &[]),
+    ] {
+        assert_eq!(super::network_hosts(&url.parse().unwrap()), hosts, "{url}");
+    }
+}
