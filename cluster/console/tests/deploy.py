@@ -46,7 +46,7 @@ def until(what, look):
 
 def kubernetes():
     validate = [sys.executable, "-m", "kubernetes_validate", "--strict"]
-    run(*validate, DEPLOY / "kubernetes.yaml", EXAMPLE / "manifest.yaml")
+    run(*validate, DEPLOY / "kubernetes.yaml", EXAMPLE / "deployment.yaml", EXAMPLE / "manifest.yaml")
     Path("misspelt.yaml").write_text((DEPLOY / "kubernetes.yaml").read_text().replace("subPathExpr", "subpathExpr"))
     wrong = subprocess.run([*validate, "misspelt.yaml"], capture_output=True, text=True)
     assert wrong.returncode != 0 and "subpathExpr" in wrong.stdout + wrong.stderr
