@@ -23,6 +23,9 @@ pub trait Owner: Any + Send + Sync {
     /// Returns whether this node does its share for the quorum, so that the next one may be restarted.
     fn is_ready(&self) -> bool;
 
+    /// Returns the reason why this node leaves its work to others, if it does. It is not ready then.
+    fn gives_way(&self) -> Option<&'static str>;
+
     /// Moves the owned actors to other nodes, because this one leaves within `deadline`. Uses only a part of that.
     fn hand_over(&self, deadline: Duration) -> BoxFuture<'_, ()>;
 

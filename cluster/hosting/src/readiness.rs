@@ -9,6 +9,7 @@ pub(crate) enum Readiness {
     Starting,
     Alone,
     OutsideQuorum,
+    GivesWay(&'static str),
     Ready,
     Leaving,
 }
@@ -29,7 +30,9 @@ impl Readiness {
     /// Judges whether the node can serve. Both `/readyz` routes report these reasons.
     fn to_serve(node: &Node) -> Self {
         match node.owner() {
-            Some(owner) if !owner.is_ready() => Self::OutsideQuorum,
+            Some(owner) if !owner.is_ready() => {
+                owner.gives_way().map_or(Self::OutsideQuorum, Self::GivesWay)
+            }
             _ => Self::Ready,
         }
     }
@@ -43,6 +46,7 @@ impl Readiness {
             Self::OutsideQuorum => {
                 Err("no lease, or not able to vote yet; see `umbel status` and `umbel voters`")
             }
+            Self::GivesWay(why) => Err(why),
             Self::Leaving => Err("leaving"),
         }
     }

@@ -27,7 +27,7 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 pub(crate) const COUNTED_MAX: usize = 100;
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 48] = [
+pub(crate) const NAMES: [&str; 49] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -58,6 +58,7 @@ pub(crate) const NAMES: [&str; 48] = [
     "voter_disk",
     "no_quorum",
     "no_lease",
+    "gives_way",
     "log_went_back",
     "old_format",
     "other_database",

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
+use umbel_grants::__private::Defect;
 use umbel_grants::{Grants, Purpose, Row};
 use umbel_observe::text::list;
 use umbel_protocol::NodeName;
 
-use crate::holding::shared::Shared;
+use crate::holding::shared::{Shared, State};
 use crate::table::roster::Outage;
 
 /// Time for which a shared log that has gone back is reported.
@@ -94,6 +95,7 @@ impl View for Owned {
         {
             troubles.push(no_quorum(me, &outage));
         }
+        troubles.extend(gives_way(me, &self.shared.state.lock()));
         for (name, database) in &self.shared.state.lock().runners.databases {
             troubles.extend(database.refusal.lock().clone().map(|evidence| Trouble {
                 rule: "other_database",
@@ -152,6 +154,32 @@ fn old_format(nodes: &[NodeName], format: u8) -> Option<Trouble> {
         evidence: format!("The table has format {format}, which is missing on {names}."),
         consequence: "Such a node does not vote, and neither runs nor reaches owned actors.",
         next: "Upgrade it. The format cannot be lowered.",
+    })
+}
+
+/// Describes this node, if it gives way.
+fn gives_way(me: &NodeName, state: &State) -> Option<Trouble> {
+    let why = state.explain_verdict()?;
+    let lacks_store = state.verdict().any(|it| matches!(it, Defect::Store(_)));
+    let (cause, next) = if lacks_store {
+        (
+            "This node is cut from the database, or its login no longer works.",
+            "Repair its path to the database, or replace the node. Its log has the error.",
+        )
+    } else {
+        (
+            "The path between two running nodes has failed.",
+            "Repair that path, or replace the node. `umbel links` shows the missing links.",
+        )
+    };
+    Some(Trouble {
+        rule: "gives_way",
+        blames_database: lacks_store,
+        title: format!("{me} gives way to other nodes."),
+        cause,
+        evidence: format!("{me} cannot serve: {why}."),
+        consequence: "It is not ready, and hands over what it cannot serve. It takes part again two leases after the repair.",
+        next,
     })
 }
 

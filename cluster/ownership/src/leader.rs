@@ -1,6 +1,7 @@
 //! The work of the leader: it answers requests, expires sessions, places actors and keeps the voters.
 
 mod clients;
+mod conditions;
 pub(crate) mod listening;
 mod log;
 mod revocation;
@@ -26,6 +27,7 @@ use umbel_grants::{Command, Grants, Leases, Plan, Refusal, SessionId, Verdict};
 use umbel_protocol::NodeName;
 
 use self::clients::Clients;
+use self::conditions::Conditions;
 pub(crate) use self::log::Log;
 use self::revocation::{FIRST_RENEWALS, revoke, revoke_stalled};
 use self::seats::Seats;
@@ -35,7 +37,6 @@ use crate::format;
 use crate::holding::shared::Shared;
 use crate::log::quorum::Undecided;
 use crate::log::quorum::format::{decode, encode};
-use crate::probe::Probe;
 use crate::table::compat::AUTOMATIC_FORMAT_MAX;
 use crate::table::links::{Call, Links};
 use crate::table::packet::{Answer, LeaderEpoch, Packet, Path, Request};
@@ -96,7 +97,7 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
         biased;
         () = keep_voters => {}
         () = leader.announce() => {}
-        () = leader.place(shared.probe.as_deref().filter(|_| cfg!(feature = "mutants"))) => {}
+        () = leader.place(shared) => {}
         () = leader.serve(called) => {}
         () = leader.prove() => {}
         () = format::raise_when_settled(shared) => {}
@@ -249,7 +250,9 @@ impl Leader<'_> {
     }
 
     /// Expires sessions and carries out the plan.
-    async fn place(&self, probe: Option<&dyn Probe>) {
+    async fn place(&self, shared: &Shared) {
+        let probe = shared.probe.as_deref().filter(|_| cfg!(feature = "mutants"));
+        let mut conditions = Conditions::new(self.links, shared.lease);
         let mut replan = self.log.read(|table| table.replan.subscribe());
         let mut suspicions = self.links.suspects.subscribe();
         let (mut plan, mut planned_for, mut due) = (Plan::default(), None, Duration::ZERO);
@@ -265,16 +268,20 @@ impl Leader<'_> {
                     self.links.reaches(node.as_str()) || self.clients.lock().is_relayed(node)
                 });
                 let suspects = self.take_suspects(grants, &mut responsive);
+                let verdicts = conditions.judge(now, grants, &responsive);
                 let stalled = self.links.stalled();
                 responsive.retain(|id| !stalled.contains_key(id));
-                let facts = (responsive, suspects, stalled, self.links.lending(), self.links.late());
+                let (lending, late) = (self.links.lending(), self.links.late());
+                let facts = (responsive, suspects, stalled, lending, late, verdicts);
                 if now >= due || planned_for.as_ref() != Some(&facts) {
-                    let (responsive, suspects, stalled, lending, late) = &facts;
+                    let (responsive, suspects, stalled, lending, late, verdicts) = &facts;
                     let sessions = grants.sessions().iter();
                     let late = sessions.filter(|(_, it)| late.contains(&it.enrolment.node.name));
                     plan.set_late(late.map(|(id, _)| *id).collect());
                     commands.extend(revoke(grants, suspects, responsive));
                     commands.extend(revoke_stalled(&mut stalls, now, grants, stalled, responsive));
+                    commands.extend(verdicts.revocations(grants, responsive));
+                    verdicts.restrict(&mut plan);
                     let is_early =
                         |it: &_| matches!(it, Command::Move { epoch, .. } if lending.contains(epoch));
                     plan.expect_sessions(self.hears_node_without_session(grants));

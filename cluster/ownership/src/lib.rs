@@ -41,6 +41,7 @@
 mod balancing;
 mod builder;
 mod clean_up;
+mod condition;
 mod declaration;
 pub mod entities;
 mod error;

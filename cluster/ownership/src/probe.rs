@@ -56,4 +56,8 @@ pub enum Safeguard {
     OwnLog,
     /// Only nodes that have followed a shared log count against a leader that still writes it.
     OnlyMembers,
+    /// A node reports to the leader that its store fails.
+    StoreReports,
+    /// A node reports its missing links to the leader.
+    LinkReports,
 }

@@ -156,6 +156,10 @@ impl Owner for Shared {
         voters::unready(self).is_none()
     }
 
+    fn gives_way(&self) -> Option<&'static str> {
+        self.state.lock().gives_way()
+    }
+
     fn hand_over(&self, deadline: Duration) -> BoxFuture<'_, ()> {
         Box::pin(leave::hand_over(self, deadline))
     }

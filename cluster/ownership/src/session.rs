@@ -18,7 +18,7 @@ use crate::holding::shared::Shared;
 use crate::lateness::keeps_session;
 use crate::probe::Safeguard;
 use crate::table::packet::{Answer, Request};
-use crate::{format, offers};
+use crate::{condition, format, offers};
 
 /// Time for which a node waits for the end of its killed actors. After it, their session is left to expire.
 const DROP_WITHIN: Duration = Duration::from_secs(1);
@@ -71,6 +71,7 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: NodeId) {
         () = follow_incarnations(shared, session, node) => End::GivenUp("it is a new incarnation, and the table has format 1"),
         () = serve(shared, session) => End::ByCluster,
         () = renewals::run(shared) => End::ByCluster,
+        () = condition::run(shared, session) => End::ByCluster,
     };
     let leases = {
         let state = shared.state.lock();

@@ -84,7 +84,8 @@ impl Ownership {
         states(&self.shared)
     }
 
-    /// Returns whether this node has a lease, does not leave, and has caught up if it is a voter.
+    /// Returns whether this node has a lease, does not leave, and has caught up if it is a voter. A node that gives way,
+    /// because it lacks its database or a link, is not ready either.
     ///
     /// A rolling restart should wait for this before it stops the next node.
     #[must_use]
@@ -133,10 +134,12 @@ pub(crate) fn unready(shared: &Shared) -> Option<String> {
     let (links, own) = (&shared.links, shared.links.own());
     let votes = links.known_voters(&shared.first_voters).contains(&links.me);
     let has_lease = shared.state.lock().lease().is_some();
+    let gives_way = shared.state.lock().gives_way().is_some();
     let reason = match own {
         _ if shared.defeat.get().is_some() => "this node has yielded to another quorum: restart it",
         _ if own.leaves() => "this node is leaving",
         _ if !has_lease => "this node has no lease",
+        _ if gives_way => "this node gives way",
         Status { disk: None, .. } if votes => "the disk of this voter does not work",
         _ if votes && !is_caught_up(shared) => "this voter has not caught up with the leader",
         _ => return None,

@@ -24,6 +24,7 @@ mod command;
 mod compat;
 mod electorate;
 mod facts;
+mod fitness;
 mod format;
 mod grants;
 mod leases;
@@ -55,5 +56,6 @@ pub use tenure::{Renewal, Tenure};
 /// The items that only Umbel's other crates use.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::fitness::{Condition, Defect, Fitness, Verdicts};
     pub use crate::offer::{Offer, OfferChange};
 }

@@ -14,6 +14,7 @@ use self::backoff::Backoff;
 use self::draft::{Draft, Pool};
 use self::quarantine::Quarantine;
 use crate::command::Command;
+use crate::fitness::Verdicts;
 use crate::grants::Grants;
 use crate::row::{Kind, SessionId};
 
@@ -37,6 +38,7 @@ pub struct Plan {
     quarantine: Quarantine,
     backoff: Backoff,
     late: BTreeSet<SessionId>,
+    pub(crate) verdicts: Verdicts,
     wakes_at: Option<Duration>,
     expects_sessions: bool,
 }
@@ -61,7 +63,8 @@ impl Plan {
         table: &Grants,
         responsive: &BTreeSet<SessionId>,
     ) -> Vec<Command> {
-        let (mut draft, mut pools) = Draft::new(table, responsive, &self.late);
+        let verdicts = self.verdicts.clone();
+        let (mut draft, mut pools) = Draft::new(table, responsive, &self.late, &verdicts);
         self.observe(now, table, responsive, &pools);
         let leaving: BTreeSet<_> = (table.sessions().iter())
             .filter(|(id, it)| it.is_leaving && !self.waits(now, Event::Leaves(**id), FAREWELL))

@@ -97,6 +97,11 @@ impl Database {
         self.own.lock().stage = Stage::Idle;
     }
 
+    /// Returns whether a read succeeds.
+    pub(crate) async fn answers(&self) -> bool {
+        matches!(in_time(self.marks.has(0)).await, Ok(Some(_)))
+    }
+
     /// Returns when it is proved whether the other nodes share this database, or when the session has ended.
     pub(crate) async fn check(
         &self,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use umbel_actors::__private::{FAR_OFF, after};
+use umbel_grants::__private::Defect;
 use umbel_grants::Name;
 
 use crate::holding::shared::Shared;
@@ -69,9 +70,16 @@ impl Holding {
             sleep_until(until).await;
             jobs.release(shard, until).await
         };
+        let without_store = async {
+            // No job can commit here, and all keys of the shard would fail until the last one has ended.
+            let defect = Defect::Store(self.row.created);
+            shared.until(|state| state.verdict().find(|it| *it == defect)).await;
+            jobs.release(shard, Instant::now()).await
+        };
         let has_finished = tokio::select! {
             biased;
             it = in_leave => it,
+            it = without_store => it,
             it = unlimited => it,
         };
         if !has_finished {

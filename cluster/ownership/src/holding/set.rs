@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::{Lease, Placement};
+use umbel_grants::__private::Defect;
 use umbel_grants::{Grant, Grants, Key, Kind, Purpose, SessionId};
 use umbel_protocol::NodeName;
 
@@ -29,6 +30,8 @@ pub(crate) struct Holdings {
     endless: Arc<Lease>,
     /// True from the moment at which the node has noticed a lapse.
     pub(crate) is_frozen: bool,
+    /// The defects for which the node gives way.
+    pub(crate) verdict: BTreeSet<Defect>,
     freezes: watch::Sender<()>,
     held: BTreeMap<Key, Held>,
     /// The markers that this node sends for the moves in progress, with the epochs that they end.
@@ -76,6 +79,7 @@ impl Holdings {
             unbroken,
             endless,
             is_frozen: false,
+            verdict: BTreeSet::new(),
             freezes: watch::Sender::default(),
             held,
             markers,

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use umbel_actors::__private::owned::Locator;
 use umbel_cluster::Node;
+use umbel_grants::__private::Defect;
 use umbel_grants::{
     Changed, CommandV2, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
 };
@@ -124,6 +125,11 @@ impl State {
     /// Returns the session, unless this node is frozen.
     pub(crate) fn lease(&self) -> Option<SessionId> {
         self.holdings.as_ref().filter(|it| it.has_lease()).map(|it| it.session)
+    }
+
+    /// Returns the defects for which this node gives way.
+    pub(crate) fn verdict(&self) -> impl Iterator<Item = Defect> {
+        self.holdings.iter().flat_map(|it| &it.verdict).copied()
     }
 
     /// Records that the offer of a kind has changed. The caller notifies [`Shared::changed`].

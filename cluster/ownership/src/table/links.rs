@@ -8,6 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
+use umbel_grants::__private::{Condition, Defect};
 use umbel_grants::{Name, Refusal, SessionId};
 use umbel_protocol::{NodeId, NodeName};
 
@@ -67,6 +68,8 @@ pub(crate) struct Receivers {
     pub(crate) lookups: Option<mpsc::Sender<(Path, Lookup)>>,
     pub(crate) trials: Option<mpsc::Sender<(Path, Trial)>>,
     pub(crate) renewals: Option<mpsc::Sender<(Path, Renewal)>>,
+    pub(crate) conditions: Option<mpsc::Sender<(Path, Condition)>>,
+    pub(crate) verdicts: Option<mpsc::Sender<(SessionId, BTreeSet<Defect>)>>,
 }
 
 /// A request that has reached the leader.
@@ -361,33 +364,32 @@ impl Links {
             Packet::Lost { entities, states } => self.count_loss(&from.node, entities, states),
             Packet::Answer { id, answer } => self.requests.complete(id, answer),
             Packet::Report { id, report } => self.lookups.complete(id, report),
-            Packet::Lookup(lookup) => {
-                if let Some(lookups) = &self.receivers.read().lookups {
-                    return lookups.try_send((from.clone(), lookup)).map_err(|_| PacketError::Full);
-                }
-            }
-            Packet::Trial(trial) => {
-                if let Some(trials) = &self.receivers.read().trials {
-                    return trials.try_send((from.clone(), trial)).map_err(|_| PacketError::Full);
-                }
-            }
+            Packet::Lookup(it) => return self.pass(|to| &to.lookups, (from.clone(), it)),
+            Packet::Trial(it) => return self.pass(|to| &to.trials, (from.clone(), it)),
             Packet::Renewed { id, renewed } => self.renewals.complete(id, renewed),
-            Packet::Renewal(renewal) => {
-                if let Some(renewals) = &self.receivers.read().renewals {
-                    return renewals
-                        .try_send((from.clone(), renewal))
-                        .map_err(|_| PacketError::Full);
-                }
-            }
+            Packet::Renewal(it) => return self.pass(|to| &to.renewals, (from.clone(), it)),
             Packet::Update { .. }
                 if self.read(|it| it.outsiders().any(|(node, _)| *node == from.node)) => {}
             Packet::Update { group, update } => {
-                if let Some(follower) = &self.receivers.read().follower {
-                    return follower.try_send((group, update)).map_err(|_| PacketError::Full);
-                }
+                return self.pass(|to| &to.follower, (group, update));
+            }
+            Packet::Condition(it) => return self.pass(|to| &to.conditions, (from.clone(), it)),
+            Packet::Verdict { session, defects } => {
+                return self.pass(|to| &to.verdicts, (session, defects));
             }
         }
         Ok(())
+    }
+
+    /// Passes the content of a packet to its receiver, if that has started.
+    fn pass<T>(
+        &self,
+        receiver: fn(&Receivers) -> &Option<mpsc::Sender<T>>,
+        content: T,
+    ) -> Result<(), PacketError> {
+        let receivers = self.receivers.read();
+        let Some(receiver) = receiver(&receivers) else { return Ok(()) };
+        receiver.try_send(content).map_err(|_| PacketError::Full)
     }
 }
 

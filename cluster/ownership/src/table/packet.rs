@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use umbel_grants::__private::{Condition, Defect};
 use umbel_grants::{Kind, Name, Refusal, SessionId};
 use umbel_protocol::NodeName;
 
@@ -60,6 +61,13 @@ pub(crate) enum Packet {
     Renewed {
         id: u64,
         renewed: Renewed,
+    },
+    /// A node's report to the leader. Release 0.1.1 drops it, also as a relay.
+    Condition(Condition),
+    /// The answer to a condition: the defects for which the session gives way.
+    Verdict {
+        session: SessionId,
+        defects: BTreeSet<Defect>,
     },
 }
 

@@ -6,6 +6,7 @@ mod callers;
 mod databases;
 mod deployments;
 mod feeds;
+mod giving_way;
 mod log;
 mod nodes;
 mod outages;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use umbel_protocol::NodeName;
 
 use crate::command::Command;
+use crate::fitness::Verdicts;
 use crate::grants::Grants;
 use crate::row::{Grant, Key, Kind, Purpose, Restart, Row, SessionId};
 
@@ -23,6 +24,7 @@ const SHARES_MAX: usize = 2;
 /// The table as it will be when all moves and the commands so far are complete.
 pub(super) struct Draft<'a> {
     nodes: BTreeMap<SessionId, Node<'a>>,
+    verdicts: &'a Verdicts,
     /// The number of moves in progress.
     moves: usize,
     pub(super) commands: Vec<Command>,
@@ -46,8 +48,10 @@ pub(super) struct Pool<'a> {
     rows: Vec<(&'a Key, &'a Row)>,
     /// The number of rows of each session that can get more.
     loads: BTreeMap<SessionId, usize>,
-    /// The sessions that have withdrawn their offer of the kind.
+    /// The sessions that have withdrawn their offer of the kind, or that give way to others.
     pub(super) withdrawn: BTreeSet<SessionId>,
+    /// True if a session that could get rows is not responsive.
+    lacks_candidate: bool,
 }
 
 impl<'a> Draft<'a> {
@@ -56,13 +60,14 @@ impl<'a> Draft<'a> {
         table: &'a Grants,
         responsive: &BTreeSet<SessionId>,
         late: &BTreeSet<SessionId>,
+        verdicts: &'a Verdicts,
     ) -> (Self, Vec<Pool<'a>>) {
         let nodes = table.sessions().iter().map(|(id, it)| {
             let name = &it.enrolment.node.name;
             let is_late = late.contains(id);
             (*id, Node { name, version: it.version(), is_late, names: 0, moves: 0 })
         });
-        let mut draft = Self { nodes: nodes.collect(), moves: 0, commands: Vec::new() };
+        let mut draft = Self { nodes: nodes.collect(), verdicts, moves: 0, commands: Vec::new() };
         table.moves().for_each(|(_, it)| draft.count_move(it.session, it.destination()));
         let mut pools = BTreeMap::new();
         let withdrawing = table.withdrawing();
@@ -74,16 +79,23 @@ impl<'a> Draft<'a> {
             let Purpose::Placed { kind, .. } = &row.purpose else { continue };
             let is_permanent = row.policy.restart == Restart::Permanent;
             let pool = pools.entry((kind, &row.policy.role, is_permanent)).or_insert_with(|| {
-                let withdrawn: BTreeSet<_> = withdrawing
+                let mut withdrawn: BTreeSet<_> = withdrawing
                     .iter()
                     .copied()
                     .filter(|id| table.has_withdrawn(*id, kind))
                     .collect();
                 let sessions = table.sessions().iter().filter(|(id, _)| !withdrawn.contains(id));
-                let candidates =
-                    sessions.filter(|(id, it)| responsive.contains(id) && it.accepts(row));
-                let loads = candidates.map(|(id, _)| (*id, 0)).collect();
-                Pool { kind, rows: Vec::new(), loads, withdrawn }
+                let takers = sessions.filter(|(_, it)| it.accepts(row)).map(|(id, _)| *id);
+                let (mut unfit, mut takers): (Vec<_>, Vec<_>) =
+                    takers.partition(|id| verdicts.excludes(*id, row));
+                if takers.is_empty() {
+                    takers.append(&mut unfit);
+                }
+                withdrawn.extend(unfit);
+                let candidates = takers.iter().filter(|id| responsive.contains(id));
+                let loads: BTreeMap<_, _> = candidates.map(|id| (*id, 0)).collect();
+                let lacks_candidate = loads.len() < takers.len();
+                Pool { kind, rows: Vec::new(), loads, withdrawn, lacks_candidate }
             });
             pool.rows.push((key, row));
             if let Some(load) = holder.and_then(|id| pool.loads.get_mut(&id)) {
@@ -128,17 +140,19 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns the session for a row: not where it has just failed, then not a late one, then the newest version
-    /// unless it has too many, then the lowest load.
+    /// Returns the session for a row: one that its holder reaches, then not where it has just failed, then not a late one,
+    /// then the newest version unless it has too many, then the lowest load.
     fn best(&self, pool: &Pool<'a>, key: &Key, row: &Row) -> Option<SessionId> {
         let load_max = pool.load_max(1);
         let ranks = pool.loads.iter().map(|(id, load)| {
             let Node { name, version, is_late, names, .. } = &self.nodes[id];
             let has_failed = row.failed_on.as_ref() == Some(name);
             let names = if key.shard.is_none() { *names } else { 0 };
-            (has_failed, *is_late, *load >= load_max, Reverse(version), *load, names, *id)
+            let is_cut = row.grant.is_some_and(|it| !self.verdicts.are_linked(it.session, *id));
+            (is_cut, has_failed, *is_late, *load >= load_max, Reverse(version), *load, names, *id)
         });
-        ranks.min().map(|(.., id)| id)
+        // A move without a link loses the states, so it waits while another session may return.
+        ranks.min().filter(|(is_cut, ..)| !(*is_cut && pool.lacks_candidate)).map(|(.., id)| id)
     }
 
     /// Returns the session to which a row moves for balance, if it does.
@@ -155,7 +169,8 @@ impl<'a> Draft<'a> {
         // A move restarts an actor. So it moves only to a node that has joined since its start, and
         // not whenever other actors end.
         let first = SessionId(if key.shard.is_none() { grant.epoch } else { 0 });
-        let mut targets = targets.range(first..).peekable();
+        let is_linked = |id: &&SessionId| self.verdicts.are_linked(grant.session, **id);
+        let mut targets = targets.range(first..).filter(is_linked).peekable();
         targets.peek()?;
         // In an upgrade, older nodes are the next to stop.
         let has_too_many = load > pool.load_max(0);

@@ -1,0 +1,180 @@
+//! The task that reports a node's missing links and failing stores to the leader, and learns whether the node gives way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use umbel_grants::__private::{Condition, Defect};
+use umbel_grants::{Grants, Kind, SessionId};
+use umbel_observe::text::list;
+
+use crate::holding::database::Database;
+use crate::holding::shared::{Shared, State};
+use crate::offers::is_on_offer;
+use crate::probe::Safeguard;
+use crate::table::packet::Packet;
+
+/// Interval of the reports, and of the reads of each store.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time without an answer after which a store counts as failing.
+const SILENCE: Duration = Duration::from_secs(2);
+
+/// Maximum number of verdicts that wait. The leader repeats one that is dropped.
+const VERDICTS_MAX: usize = 16;
+
+/// The reads of one store.
+#[derive(Default)]
+struct Reads {
+    is_running: bool,
+    answered_at: Option<Instant>,
+}
+
+/// Reports for as long as the session lasts.
+pub(crate) async fn run(shared: &Shared, session: SessionId) {
+    let links = &shared.links;
+    let (sender, mut verdicts) = mpsc::channel(VERDICTS_MAX);
+    links.receivers.write().verdicts = Some(sender);
+    let mut leaders = links.leader.subscribe();
+    let mut ticks = interval(INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // By the address of the store, which several kinds may share.
+    let mut reads = BTreeMap::<usize, Reads>::new();
+    let mut running = FuturesUnordered::new();
+    let mut judged_at = Instant::now();
+    loop {
+        tokio::select! {
+            biased;
+            Some((address, has_answered)) = running.next() => {
+                let answered_at = Some(Instant::now()).filter(|_| has_answered);
+                reads.insert(address, Reads { is_running: false, answered_at });
+            }
+            Some((judged, defects)) = verdicts.recv() => {
+                if judged == session {
+                    judged_at = Instant::now();
+                    follow(shared, defects);
+                }
+            }
+            Ok(()) = leaders.changed() => report(shared, session, &stores(shared), &reads),
+            _ = ticks.tick() => {
+                if leaders.borrow().is_none() {
+                    judged_at = Instant::now();
+                }
+                // A leader of an earlier release never answers.
+                if judged_at.elapsed() > shared.request_timeout() {
+                    follow(shared, BTreeSet::new());
+                }
+                let stores = stores(shared);
+                report(shared, session, &stores, &reads);
+                reads.retain(|address, _| stores.values().any(|it| it.marks.address() == *address));
+                for store in stores.into_values() {
+                    let address = store.marks.address();
+                    if !std::mem::replace(&mut reads.entry(address).or_default().is_running, true) {
+                        running.push(async move { (address, store.answers().await) });
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Returns the stores of the kinds that this node and another one offer, as [`Defect::Store`] names them.
+fn stores(shared: &Shared) -> BTreeMap<u64, Arc<Database>> {
+    let state = shared.state.lock();
+    let State { table, runners, .. } = &*state;
+    let store = |kind: &Kind| {
+        let Kind::Entities(name, _) = kind else { return None };
+        let database = runners.databases.get(name.as_str())?;
+        let (_, row) = table.rows().range(kind.keys()).next()?;
+        // Without a second node, a read would change nothing.
+        table.sessions().values().filter(|it| it.kinds.contains(kind)).nth(1)?;
+        is_on_offer(&state, kind).then(|| (row.created, database.clone()))
+    };
+    runners.offered.keys().filter_map(store).collect()
+}
+
+fn report(
+    shared: &Shared,
+    session: SessionId,
+    stores: &BTreeMap<u64, Arc<Database>>,
+    reads: &BTreeMap<usize, Reads>,
+) {
+    let Some((leader, _)) = shared.links.leader.borrow().clone() else { return };
+    let own = shared.links.own();
+    let works = |store: &Database| {
+        let answered_at = reads.get(&store.marks.address()).and_then(|it| it.answered_at);
+        answered_at.is_some_and(|at| at.elapsed() < SILENCE)
+    };
+    let stores: BTreeMap<_, _> = stores.iter().map(|(kind, it)| (*kind, works(it))).collect();
+    let mut defects = BTreeSet::new();
+    if !shared.omits(Safeguard::LinkReports) {
+        defects.extend(own.unheard.iter().map(|(peer, _)| Defect::Link(*peer)));
+    }
+    // The reads run on the application's runtime, so a late one shows nothing about the store.
+    if !own.is_late && !shared.omits(Safeguard::StoreReports) {
+        let failing = stores.iter().filter(|(_, works)| !**works);
+        defects.extend(failing.map(|(kind, _)| Defect::Store(*kind)));
+    }
+    let verdict = shared.state.lock().verdict().collect();
+    // The next report replaces a lost one.
+    let _ = shared
+        .links
+        .send(&leader, Packet::Condition(Condition { session, stores, defects, verdict }));
+}
+
+/// Takes over the leader's verdict.
+fn follow(shared: &Shared, defects: BTreeSet<Defect>) {
+    let mut state = shared.state.lock();
+    let Some(holdings) = state.holdings.as_mut().filter(|it| it.verdict != defects) else { return };
+    holdings.verdict = defects;
+    let why = state.explain_verdict();
+    drop(state);
+    shared.changed.send_replace(());
+    if let Some(why) = why {
+        tracing::warn!(target: "umbel", why, "this node gives way: it is not ready, and hands over what it cannot serve");
+    } else {
+        tracing::info!(target: "umbel", "this node takes part again");
+    }
+}
+
+impl State {
+    /// Returns the reason why this node gives way, without the names of nodes and kinds. A probe needs no permission.
+    pub(crate) fn gives_way(&self) -> Option<&'static str> {
+        self.verdict().next().map(|defect| match defect {
+            Defect::Link(_) => {
+                "gives way, because it has no link with another node; see `umbel status`"
+            }
+            Defect::Store(_) => {
+                "gives way, because its database answers only other nodes; see `umbel status`"
+            }
+        })
+    }
+
+    /// Returns the same reason with those names.
+    pub(crate) fn explain_verdict(&self) -> Option<String> {
+        let (mut nodes, mut kinds) = (Vec::new(), Vec::new());
+        for defect in self.verdict() {
+            match defect {
+                Defect::Link(peer) => nodes.push(node_of(&self.table, peer)),
+                Defect::Store(created) => kinds.push(kind_of(&self.table, created)),
+            }
+        }
+        let link = (!nodes.is_empty()).then(|| format!("it has no link with {}", list(&nodes)));
+        let store = (!kinds.is_empty())
+            .then(|| format!("the database of {} answers only other nodes", list(&kinds)));
+        link.into_iter().chain(store).reduce(|link, store| format!("{link}, and {store}"))
+    }
+}
+
+fn node_of(table: &Grants, session: SessionId) -> &str {
+    table.sessions().get(&session).map_or("a node", |it| it.enrolment.node.name.as_str())
+}
+
+fn kind_of(table: &Grants, created: u64) -> &str {
+    let first = table.rows().iter().find(|(_, row)| row.created == created);
+    first.map_or("a kind", |(key, _)| key.name.as_str())
+}
