@@ -16,6 +16,7 @@ use crate::holding::loan::renewals;
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
 use crate::lateness::keeps_session;
+use crate::leader::shared_log;
 use crate::probe::Safeguard;
 use crate::table::packet::{Answer, Request};
 use crate::{condition, format, offers};
@@ -71,6 +72,7 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: NodeId) {
         () = follow_incarnations(shared, session, node) => End::GivenUp("it is a new incarnation, and the table has format 1"),
         () = serve(shared, session) => End::ByCluster,
         () = renewals::run(shared) => End::ByCluster,
+        () = shared_log::expired(shared, session) => End::ByCluster,
         () = condition::run(shared, session) => End::ByCluster,
     };
     let leases = {

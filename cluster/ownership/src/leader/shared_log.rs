@@ -5,6 +5,7 @@
 //! voters would. The other nodes watch the stamp, and claim it when it stands still.
 
 mod comparison;
+mod expiry;
 mod records;
 mod recovery;
 mod sides;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::comparison::refused;
+pub(crate) use self::expiry::expired;
 use self::records::{Head, Pen};
 use self::watch::{Candidate, Watch};
 pub(crate) use self::writer::Writer;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use umbel_grants::FORMAT_MAX;
+use umbel_grants::{FORMAT_MAX, Grants};
 use umbel_protocol::NodeId;
 
 use crate::holding::shared::Shared;
@@ -225,6 +225,25 @@ impl Hex {
     fn bytes(&self) -> Result<Vec<u8>, String> {
         hex::decode(&self.0).map_err(damaged)
     }
+}
+
+/// Reads the table without a claim, if its index `is_wanted`. Returns `None` if a read fails, or if the leader has
+/// replaced the snapshot meanwhile.
+pub(super) async fn read_table(
+    shared: &Shared,
+    client: &Client,
+    is_wanted: impl FnOnce(u64) -> bool,
+) -> Option<Grants> {
+    let head = Head::read(shared, client).await.ok()?.1.filter(|it| is_wanted(it.index))?;
+    let keys: Vec<_> = [TABLE.into()].into_iter().chain((0..head.batches).map(batch)).collect();
+    let mut records = Vec::new();
+    while records.len() < keys.len() {
+        records.extend(client.read(&keys[records.len()..]).await.ok()?.records);
+    }
+    // A batch changes only with the snapshot. A new one between the head and the first read leads to a later index.
+    let snapshot = client.read(&keys[..1]).await.ok()?.records;
+    let table = replay(&records).ok()?.grants;
+    (snapshot.first() == records.first() && table.index() == head.index).then_some(table)
 }
 
 /// Reads records while the log has this stamp.
