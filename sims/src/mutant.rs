@@ -229,6 +229,10 @@ pub enum Mutant {
     FollowsCopy,
     /// Nodes that have never been members count against a leader that still writes.
     StrangersDepose,
+    /// A node without its store keeps its durable shards.
+    HidesLostStore,
+    /// Both ends of a missing link stay ready, and keep their rows.
+    HidesMissingLink,
 }
 
 impl Mutant {
@@ -382,6 +386,9 @@ impl Mutant {
     pub const OF_FAILOVER: [Self; 4] =
         [Self::RevokesLeased, Self::TrustsIncarnation, Self::ClaimsUnchecked, Self::OutlastsLoan];
 
+    /// The mutants that only a lasting fault reveals.
+    pub const OF_LASTING: &[Self] = &[Self::HidesLostStore, Self::HidesMissingLink];
+
     /// The mutants of feeds.
     pub const OF_LIVE: &[Self] = &[
         Self::SkipsEvent,
@@ -468,6 +475,7 @@ impl Mutant {
             Self::SkipsMissed | Self::FiresForgotten => "reminders-fire",
             Self::RevokesLeased | Self::TrustsIncarnation | Self::OutlastsLoan => "effects-apart",
             Self::ClaimsUnchecked => "no-fight",
+            Self::HidesLostStore | Self::HidesMissingLink => "ready-serves",
             Self::SkipsEvent | Self::DirtyEvent | Self::TrustsHint => "feeds-exact",
             Self::HidesExpiry => "feeds-resume",
             Self::StaleWatch => "watches-follow",

@@ -11,6 +11,8 @@ mod durable;
 #[cfg(feature = "command")]
 mod failover;
 #[cfg(feature = "command")]
+mod lasting;
+#[cfg(feature = "command")]
 mod leases;
 #[cfg(all(feature = "command", feature = "live"))]
 mod live;
@@ -172,6 +174,12 @@ pub fn scenarios() -> Vec<Scenario> {
             name: failover::NAME,
             about: "durable actors with and without outside effects; one node is killed, cut off, paused or started twice",
             kind: Kind::of(failover::world, &Mutant::OF_FAILOVER),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: lasting::NAME,
+            about: "one of four nodes lacks its store or a link for half a minute; each ready node serves all keys meanwhile",
+            kind: Kind::of(lasting::world, Mutant::OF_LASTING),
         },
         #[cfg(all(feature = "command", feature = "live"))]
         Scenario {

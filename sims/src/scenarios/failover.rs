@@ -123,7 +123,7 @@ fn loses_power(plan: &Plan) -> bool {
 }
 
 /// Returns the milliseconds that slow turns add to a pause: one stall on the old holder, and one on the new.
-fn stall_ms(plan: &Plan) -> u128 {
+pub(super) fn stall_ms(plan: &Plan) -> u128 {
     let added = |(_, fault): (u64, &AnyFault)| match fault {
         AnyFault::Process(ProcessFault::SlowTurns { max_ms, .. }) => 2 * u128::from(*max_ms),
         _ => 0,

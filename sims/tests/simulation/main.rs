@@ -34,6 +34,8 @@ mod format;
 mod handlers;
 mod hangs;
 mod journal;
+#[cfg(feature = "command")]
+mod lasting;
 mod leases;
 mod leavings;
 mod life_cycle;

@@ -192,6 +192,21 @@ fn every_unsafe_shortcut_of_a_failover_is_caught_by_its_invariant() {
     }
 }
 
+/// Runs only the seeds with the fault that the mutant hides.
+#[cfg(feature = "command")]
+#[test]
+fn every_node_that_does_not_give_way_is_caught_by_its_invariant() {
+    use umbel_sims::__private::Mutant;
+
+    if !crate::sweep::is_optimized() {
+        return;
+    }
+    for &mutant in Mutant::OF_LASTING {
+        let first = if mutant == Mutant::HidesLostStore { 0 } else { 2 };
+        is_caught("lasting", mutant, (first..120).step_by(12));
+    }
+}
+
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_leases_is_caught_by_its_invariant() {

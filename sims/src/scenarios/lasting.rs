@@ -1,0 +1,205 @@
+//! The scenario `lasting`: one node lacks its store or a link for half a minute, and each ready node must serve meanwhile.
+
+mod actors;
+mod books;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+use umbel_cluster::{Node, StartError};
+use umbel_cluster_durable::{OnCluster, StoreLog};
+use umbel_durable::store::shard_of;
+use umbel_durable::{Actors, Durable, Durables, Failure};
+use umbel_grants::{Command, Grants};
+use umbel_ownership::__private::probe::{Probe, Safeguard};
+use umbel_ownership::__private::quorum::Progress;
+use umbel_ownership::{EntityOptions, Ownership};
+
+use self::actors::{Count, Counter, Leased, Revocable};
+use self::books::{Books, Target};
+use super::durable::persist;
+use super::failover::stall_ms;
+use crate::chance::Chance;
+use crate::host::Host;
+use crate::mutant::Mutant;
+use crate::network_fault::NetworkFault;
+use crate::plan::Plan;
+use crate::store_fault::StoreFault;
+use crate::world::World;
+
+pub(super) const NAME: &str = "lasting";
+
+const NODES: usize = 4;
+
+/// The earliest time of the fault. All shards have holders by then.
+const FAULT_MS: u64 = 5_000;
+
+/// The duration of the fault. A node that flaps would return and give way again in that time.
+const LASTS_MS: u64 = 32_000;
+
+/// Time from the beginning of the fault after which each ready node must serve.
+const HEALS_MS: u64 = 15_000;
+
+/// The deadline of a call, and the pause after it.
+const CALL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(500));
+
+/// The choices of one seed.
+#[derive(Clone, Copy)]
+struct Story {
+    has_voters: bool,
+    /// True if no node has the store, so that none may give way.
+    is_outage: bool,
+}
+
+#[derive(Debug)]
+struct Planted(Option<Mutant>);
+
+/// Returns a world with one fault, which half of the seed modulo 6 selects. Odd seeds have a shared log.
+pub(super) fn world(seed: u64) -> World {
+    let mut chance = Chance::new(seed);
+    let (at_ms, ms) = (FAULT_MS + chance.below(1_000) as u64, LASTS_MS);
+    // The first node usually leads.
+    let node = chance.below(NODES + 1).saturating_sub(1);
+    let first = chance.below(NODES - 1);
+    let peer = |number: usize| (node + 1 + (first + number) % (NODES - 1)) % NODES;
+    let pair = |a, b| NetworkFault::PairCut { a, b, ms };
+    let plan = match seed / 2 % 6 {
+        0 => Plan::new().at(at_ms, StoreFault::Cut { node, ms }),
+        1 => Plan::new().at(at_ms, pair(node, peer(0))),
+        2 => Plan::new().at(at_ms, pair(0, 1 + first)),
+        3 => Plan::new().at(at_ms, NetworkFault::OneWayCut { from: node, to: peer(0), ms }),
+        // The node keeps a link with the first voter, or with the second.
+        4 => (0..NODES)
+            .filter(|it| *it != node && *it != usize::from(node == 0))
+            .fold(Plan::new(), |plan, other| plan.at(at_ms, pair(node, other))),
+        _ => Plan::new().at(at_ms, StoreFault::Down { ms }),
+    };
+    let story = Story { has_voters: seed.is_multiple_of(2), is_outage: seed / 2 % 6 == 5 };
+    let judged = Duration::from_millis(at_ms + HEALS_MS)..Duration::from_millis(at_ms + ms);
+    let mut world = World::new(seed)
+        .named(NAME)
+        .nodes(NODES, move |host| start(host, story))
+        .plan(plan)
+        .lasts(judged.end)
+        .settles_within(Duration::from_secs(60))
+        .invariant("ready-serves", move |it| {
+            let plan = it.shared.expect("the scenario is simulated").plan();
+            let age_max = 2 * (CALL.0 + CALL.1) + 4 * Duration::from_millis(stall_ms(&plan) as u64);
+            let is_served = |target: Target| !story.is_outage || !target.is_durable();
+            if !judged.contains(&it.now) {
+                return Ok(());
+            }
+            it.oracle::<Books>().lock().ready_nodes_serve(it.now, age_max, is_served)
+        })
+        .invariant("one-gives-way", move |it| {
+            it.oracle::<Books>().lock().gave_way_at_most(usize::from(!story.is_outage))
+        })
+        .invariant("states-move", |it| it.oracle::<Books>().lock().states_are_kept());
+    world.step = Duration::from_millis(10);
+    world.workload(|host, _| all_return(host))
+}
+
+async fn start(host: Host, story: Story) -> Result<Node, StartError> {
+    let node = host.node().start().await?;
+    let started = node.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = node.system().stopped() => {}
+            () = work(&host, &node, story) => {}
+        }
+    });
+    Ok(started)
+}
+
+async fn work(host: &Host, node: &Node, story: Story) {
+    let open = || async {
+        let mut builder = Ownership::builder(node).probe(Planted(host.mutant()));
+        if !story.has_voters {
+            builder = builder.shared_log(StoreLog::new(host.store()));
+        }
+        Ok(builder.start().await?)
+    };
+    let owned = persist(host, open).await;
+    let durables = || async { Ok(Durables::start::<OnCluster>(&owned, host.store()).await?) };
+    let durables = persist(host, durables).await;
+    let run =
+        || async { Ok(tokio::try_join!(durables.run::<Revocable>(), durables.run::<Leased>())?) };
+    let declare = || async {
+        let options = EntityOptions::<Counter>::new().shards(2 * NODES as u16).move_states();
+        let singleton = owned.singleton("singleton", Counter::default);
+        Ok(tokio::try_join!(owned.entities_with("counters", options), singleton)?)
+    };
+    let ((revocable, leased), (counters, singleton)) =
+        tokio::join!(persist(host, run), persist(host, declare));
+    let counters = &counters;
+    let count = |key| {
+        call(host, Target::Entity(key), move || async move { counters.ask(key, Count).await.ok() })
+    };
+    tokio::join!(
+        watch(host, &owned),
+        call_shards(host, &revocable, Target::Revocable),
+        call_shards(host, &leased, Target::Leased),
+        join_all((0..2 * NODES as u64).map(count)),
+        call(host, Target::Singleton, || async { singleton.ask(Count).await.ok() }),
+    );
+}
+
+/// Calls one actor of each of the first shards. Neighbouring shards have different holders.
+async fn call_shards<A>(host: &Host, actors: &Actors<A>, target: fn(u8) -> Target)
+where
+    A: Durable<Message = (), Answer = u64>,
+{
+    let of_shard = async |shard| {
+        let key = (0_u32..).map(|it| it.to_string()).find(|it| shard_of(it) == shard);
+        let key = key.expect("each shard has a key");
+        call(host, target(shard), || async { actors.ask(&key, ()).await.ok() }).await;
+    };
+    join_all((0..NODES as u8).map(of_shard)).await;
+}
+
+/// Calls an actor until the faults have ended. Its answer is the number of its calls.
+async fn call<F: Future<Output = Option<u64>>>(host: &Host, target: Target, ask: impl Fn() -> F) {
+    let books = host.oracle::<Books>();
+    while !host.faults_are_over() {
+        let known = books.lock().count(target);
+        if let Ok(Some(count)) = timeout(CALL.0, ask()).await {
+            books.lock().answered(host, target, known, count);
+        }
+        sleep(CALL.1).await;
+    }
+}
+
+/// Records the readiness of a node, for ever.
+async fn watch(host: &Host, owned: &Ownership) {
+    sleep(Duration::from_millis(FAULT_MS).saturating_sub(host.now())).await;
+    loop {
+        host.oracle::<Books>().lock().observe(host, owned);
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Lets the run last until all nodes are ready again.
+async fn all_return(host: Host) -> Result<(), Failure> {
+    while !host.faults_are_over() || host.oracle::<Books>().lock().ready.len() < NODES {
+        sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
+}
+
+impl Probe for Planted {
+    fn applied(&self, _: &Grants, _: Option<Command>) {}
+
+    fn voter(&self, _: Progress) {}
+
+    fn planned(&self, _: &Grants, _: &mut Vec<Command>) {}
+
+    fn omits(&self, safeguard: Safeguard) -> bool {
+        matches!(
+            (safeguard, self.0),
+            (Safeguard::StoreReports, Some(Mutant::HidesLostStore))
+                | (Safeguard::LinkReports, Some(Mutant::HidesMissingLink))
+        )
+    }
+}
