@@ -46,6 +46,16 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
     let mut reads = BTreeMap::<usize, Reads>::new();
     let mut running = FuturesUnordered::new();
     let mut judged_at = Instant::now();
+    // A node without stores is silent until its first defect. From then on, the leader must also learn of its end.
+    let mut is_silent = true;
+    let mut report = |it: Condition| {
+        is_silent &= it.stores.is_empty() && it.defects.is_empty();
+        let leader = links.leader.borrow().clone().filter(|_| !is_silent);
+        if let Some((leader, _)) = leader {
+            // The next report replaces a lost one.
+            let _ = links.send(&leader, Packet::Condition(it));
+        }
+    };
     loop {
         tokio::select! {
             biased;
@@ -59,7 +69,7 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
                     follow(shared, defects);
                 }
             }
-            Ok(()) = leaders.changed() => report(shared, session, &stores(shared), &reads),
+            Ok(()) = leaders.changed() => report(condition(shared, session, &stores(shared), &reads)),
             _ = ticks.tick() => {
                 if leaders.borrow().is_none() {
                     judged_at = Instant::now();
@@ -69,7 +79,7 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
                     follow(shared, BTreeSet::new());
                 }
                 let stores = stores(shared);
-                report(shared, session, &stores, &reads);
+                report(condition(shared, session, &stores, &reads));
                 reads.retain(|address, _| stores.values().any(|it| it.marks.address() == *address));
                 for store in stores.into_values() {
                     let address = store.marks.address();
@@ -97,13 +107,12 @@ fn stores(shared: &Shared) -> BTreeMap<u64, Arc<Database>> {
     runners.offered.keys().filter_map(store).collect()
 }
 
-fn report(
+fn condition(
     shared: &Shared,
     session: SessionId,
     stores: &BTreeMap<u64, Arc<Database>>,
     reads: &BTreeMap<usize, Reads>,
-) {
-    let Some((leader, _)) = shared.links.leader.borrow().clone() else { return };
+) -> Condition {
     let own = shared.links.own();
     let works = |store: &Database| {
         let answered_at = reads.get(&store.marks.address()).and_then(|it| it.answered_at);
@@ -120,10 +129,7 @@ fn report(
         defects.extend(failing.map(|(kind, _)| Defect::Store(*kind)));
     }
     let verdict = shared.state.lock().verdict().collect();
-    // The next report replaces a lost one.
-    let _ = shared
-        .links
-        .send(&leader, Packet::Condition(Condition { session, stores, defects, verdict }));
+    Condition { session, stores, defects, verdict }
 }
 
 /// Takes over the leader's verdict.

@@ -23,6 +23,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_cluster::PacketError;
+use umbel_grants::__private::set_verdicts;
 use umbel_grants::{Command, Grants, Leases, Plan, Refusal, SessionId, Verdict};
 use umbel_protocol::NodeName;
 
@@ -281,7 +282,7 @@ impl Leader<'_> {
                     commands.extend(revoke(grants, suspects, responsive));
                     commands.extend(revoke_stalled(&mut stalls, now, grants, stalled, responsive));
                     commands.extend(verdicts.revocations(grants, responsive));
-                    verdicts.restrict(&mut plan);
+                    set_verdicts(&mut plan, verdicts);
                     let is_early =
                         |it: &_| matches!(it, Command::Move { epoch, .. } if lending.contains(epoch));
                     plan.expect_sessions(self.hears_node_without_session(grants));

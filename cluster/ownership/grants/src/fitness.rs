@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
 use crate::grants::Grants;
-use crate::plan::Plan;
 use crate::row::{Kind, Row, SessionId};
 
 /// Minimum time for which a defect must last. Nodes notice the end of a common outage at different times.
@@ -177,7 +176,7 @@ impl Fitness {
 
     /// Returns the rank of a session. Of two ends of a link, the one with the higher rank gives way.
     fn rank(&self, id: SessionId, table: &Grants, verdicts: &Verdicts) -> impl Ord + use<> {
-        // A node without reports is of an earlier release, and could not become unready.
+        // A node without reports has noticed no defect, or is of an earlier release and could not become unready.
         self.reports.get(&id).map(|report| {
             let lacks_store = report.lasting().any(|it| matches!(it, Defect::Store(_)));
             let missing_links = verdicts.unlinked.get(&id).map_or(0, BTreeSet::len);
@@ -220,11 +219,6 @@ impl Verdicts {
     #[must_use]
     pub fn of(&self, session: SessionId) -> BTreeSet<Defect> {
         self.giving_way.get(&session).cloned().unwrap_or_default()
-    }
-
-    /// Lets a plan move rows away from the sessions that give way, and avoid moves over missing links.
-    pub fn restrict(&self, plan: &mut Plan) {
-        plan.verdicts.clone_from(self);
     }
 
     /// Returns the commands that end the revocable grants of sessions without their store. A move would first wait for

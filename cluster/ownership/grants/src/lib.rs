@@ -58,4 +58,5 @@ pub use tenure::{Renewal, Tenure};
 pub mod __private {
     pub use crate::fitness::{Condition, Defect, Fitness, Verdicts};
     pub use crate::offer::{Offer, OfferChange};
+    pub use crate::plan::set_verdicts;
 }

@@ -38,7 +38,7 @@ pub struct Plan {
     quarantine: Quarantine,
     backoff: Backoff,
     late: BTreeSet<SessionId>,
-    pub(crate) verdicts: Verdicts,
+    verdicts: Verdicts,
     wakes_at: Option<Duration>,
     expects_sessions: bool,
 }
@@ -163,6 +163,11 @@ impl Plan {
         self.wakes_at = self.wakes_at.into_iter().chain(end).min();
         end.is_some()
     }
+}
+
+/// Lets a plan move rows away from the sessions that give way, and avoid moves over missing links.
+pub fn set_verdicts(plan: &mut Plan, verdicts: &Verdicts) {
+    plan.verdicts.clone_from(verdicts);
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 use super::*;
+use crate::plan::set_verdicts;
 use crate::tests::{Cluster, name};
 
 /// Nodes with 16 shards, numbered from the oldest. Each reports once a second.
@@ -59,7 +60,7 @@ impl Nodes {
                 }
             }
             self.verdicts = self.fitness.step(&self.cluster.table);
-            self.verdicts.restrict(&mut self.cluster.plan);
+            set_verdicts(&mut self.cluster.plan, &self.verdicts);
             self.cluster.settle(self.now.as_secs_f64());
             let gives_way = |it: &usize| !self.verdicts.of(self.ids[*it]).is_empty();
             history.push((0..self.ids.len()).filter(gives_way).collect());
@@ -215,7 +216,7 @@ fn rows_move_over_a_missing_link_only_if_no_linked_node_could_take_them() {
     nodes.run(5);
     nodes.now += Duration::from_secs(1);
     nodes.report(2);
-    nodes.fitness.step(&nodes.cluster.table).restrict(&mut nodes.cluster.plan);
+    set_verdicts(&mut nodes.cluster.plan, &nodes.fitness.step(&nodes.cluster.table));
     let without_linked = [nodes.ids[0], nodes.ids[2]].into();
     assert_eq!(nodes.cluster.plan.step(nodes.now, &nodes.cluster.table, &without_linked), []);
     nodes.run(1);
