@@ -25,6 +25,8 @@ mod outsiders;
 #[cfg(feature = "command")]
 pub(crate) mod ownership;
 #[cfg(feature = "command")]
+mod planted;
+#[cfg(feature = "command")]
 pub(crate) mod services;
 mod standard;
 

@@ -12,13 +12,11 @@ use umbel_cluster::{Node, StartError};
 use umbel_cluster_durable::{OnCluster, StoreLog};
 use umbel_durable::store::shard_of;
 use umbel_durable::{Actors, Durable, Durables, Failover, Failure, Options};
-use umbel_grants::{Command, Grants};
-use umbel_ownership::__private::probe::{Probe, Safeguard};
-use umbel_ownership::__private::quorum::Progress;
 use umbel_ownership::Ownership;
 
 use self::actors::{Effects, Job, Tally};
 use super::durable::persist;
+use super::planted::Planted;
 use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::host::Host;
@@ -50,10 +48,6 @@ struct Story {
 /// The disk of the victim.
 #[derive(Default)]
 struct Original(Option<Arc<dyn Storage>>);
-
-/// The probe that leaves out the safeguard of a mutant.
-#[derive(Debug)]
-pub(super) struct Planted(pub(super) Option<Mutant>);
 
 /// Returns a world with one fault, which the seed modulo 5 selects. Odd seeds have a shared log, unless the fault needs disks.
 pub(super) fn world(seed: u64) -> World {
@@ -241,22 +235,4 @@ async fn twin(host: Host, of: usize, at_ms: u64) -> Result<(), Failure> {
     sleep(Duration::from_secs(2)).await;
     node.system().shutdown(Duration::ZERO).await;
     last_answers(host).await
-}
-
-impl Probe for Planted {
-    fn applied(&self, _: &Grants, _: Option<Command>) {}
-
-    fn voter(&self, _: Progress) {}
-
-    fn planned(&self, _: &Grants, _: &mut Vec<Command>) {}
-
-    fn omits(&self, safeguard: Safeguard) -> bool {
-        matches!(
-            (safeguard, self.0),
-            (Safeguard::Lock, Some(Mutant::TrustsIncarnation))
-                | (Safeguard::OwnLog, Some(Mutant::FollowsCopy))
-                | (Safeguard::OnlyMembers, Some(Mutant::StrangersDepose))
-                | (Safeguard::LoanCheck, Some(Mutant::OutlastsLoan))
-        )
-    }
 }

@@ -11,18 +11,15 @@ use umbel_cluster::{Node, StartError};
 use umbel_cluster_durable::{OnCluster, StoreLog};
 use umbel_durable::store::shard_of;
 use umbel_durable::{Actors, Durable, Durables, Failure};
-use umbel_grants::{Command, Grants};
-use umbel_ownership::__private::probe::{Probe, Safeguard};
-use umbel_ownership::__private::quorum::Progress;
 use umbel_ownership::{EntityOptions, Ownership};
 
 use self::actors::{Count, Counter, Leased, Revocable};
 use self::books::{Books, Target};
 use super::durable::persist;
 use super::failover::stall_ms;
+use super::planted::Planted;
 use crate::chance::Chance;
 use crate::host::Host;
-use crate::mutant::Mutant;
 use crate::network_fault::NetworkFault;
 use crate::plan::Plan;
 use crate::store_fault::StoreFault;
@@ -51,9 +48,6 @@ struct Story {
     /// True if no node has the store, so that none may give way.
     is_outage: bool,
 }
-
-#[derive(Debug)]
-struct Planted(Option<Mutant>);
 
 /// Returns a world with one fault, which half of the seed modulo 6 selects. Odd seeds have a shared log.
 pub(super) fn world(seed: u64) -> World {
@@ -186,20 +180,4 @@ async fn all_return(host: Host) -> Result<(), Failure> {
         sleep(Duration::from_millis(200)).await;
     }
     Ok(())
-}
-
-impl Probe for Planted {
-    fn applied(&self, _: &Grants, _: Option<Command>) {}
-
-    fn voter(&self, _: Progress) {}
-
-    fn planned(&self, _: &Grants, _: &mut Vec<Command>) {}
-
-    fn omits(&self, safeguard: Safeguard) -> bool {
-        matches!(
-            (safeguard, self.0),
-            (Safeguard::StoreReports, Some(Mutant::HidesLostStore))
-                | (Safeguard::LinkReports, Some(Mutant::HidesMissingLink))
-        )
-    }
 }

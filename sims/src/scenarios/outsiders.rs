@@ -11,7 +11,7 @@ use umbel_durable::{Actors, Durable, Durables, Failure, MemoryStore, Store, Turn
 use umbel_ownership::Ownership;
 
 use super::durable::persist;
-use super::failover::Planted;
+use super::planted::Planted;
 use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::host::{Host, address};
