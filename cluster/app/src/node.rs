@@ -85,7 +85,8 @@ impl NodePlan {
     ) -> Result<(Process, Running), AppError> {
         let observe = settings.observe()?;
         let files = settings.certificates();
-        let replica = Replica::of(settings).await?;
+        // A simulated node has its name and its address from the simulation.
+        let replica = if self.simulated.is_none() { Replica::of(settings).await? } else { None };
         let mut slot = None;
         let mut system = None;
         let builder = match self.simulated {
