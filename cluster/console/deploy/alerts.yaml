@@ -176,6 +176,11 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} lacks its database or a link, and leaves its work to others", command: umbel why gives_way }
+      - alert: UmbelDatabaseUnchecked
+        expr: umbel_attention{rule="database_unchecked"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.instance }} takes no shards, because older nodes cannot read the database", command: umbel why database_unchecked }
       - alert: UmbelLeaseLost
         expr: increase(umbel_leases_lost_total[15m]) > 0
         labels: { severity: warning }

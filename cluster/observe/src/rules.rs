@@ -27,7 +27,7 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 pub(crate) const COUNTED_MAX: usize = 100;
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 49] = [
+pub(crate) const NAMES: [&str; 50] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -62,6 +62,7 @@ pub(crate) const NAMES: [&str; 49] = [
     "log_went_back",
     "old_format",
     "other_database",
+    "database_unchecked",
     "second_quorum",
     "voter_missing",
     "quorum_at_risk",

@@ -45,7 +45,8 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
     // By the address of the store, which several kinds may share.
     let mut reads = BTreeMap::<usize, Reads>::new();
     let mut running = FuturesUnordered::new();
-    let mut judged_at = Instant::now();
+    let opened_at = Instant::now();
+    let mut judged_at = opened_at;
     // A node without stores is silent until its first defect. From then on, the leader must also learn of its end.
     let mut is_silent = true;
     let mut report = |it: Condition| {
@@ -78,7 +79,13 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
                 if judged_at.elapsed() > shared.request_timeout() {
                     follow(shared, BTreeSet::new());
                 }
+                if (opened_at.elapsed() > shared.request_timeout() || !awaits_links(shared))
+                    && let Some(holdings) = shared.state.lock().holdings.as_mut()
+                {
+                    holdings.is_new = false;
+                }
                 let stores = stores(shared);
+                note_cut_off(shared, &stores, &reads);
                 report(condition(shared, session, &stores, &reads));
                 reads.retain(|address, _| stores.values().any(|it| it.marks.address() == *address));
                 for store in stores.into_values() {
@@ -92,7 +99,22 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
     }
 }
 
-/// Returns the stores of the kinds that this node and another one offer, as [`Defect::Store`] names them.
+/// Returns whether a new session lacks the link to an older one that offers a kind, and that the leader hears.
+pub(crate) fn awaits_links(shared: &Shared) -> bool {
+    let mut older: Vec<_> = {
+        let state = shared.state.lock();
+        let Some(holdings) = state.holdings.as_ref().filter(|it| it.is_new) else { return false };
+        (state.table.sessions().range(..holdings.session))
+            .filter(|(_, it)| !it.is_leaving && it.kinds.iter().any(|kind| !kind.is_label()))
+            .map(|(id, it)| (*id, it.enrolment.node.clone()))
+            .collect()
+    };
+    older.retain(|(_, node)| !shared.links.has(node));
+    let unheard = shared.links.status_of_leader().map(|it| it.unheard).unwrap_or_default();
+    older.iter().any(|(id, _)| unheard.iter().all(|(it, _)| it != id))
+}
+
+/// Returns the stores that this node must read, as [`Defect::Store`] names them.
 fn stores(shared: &Shared) -> BTreeMap<u64, Arc<Database>> {
     let state = shared.state.lock();
     let State { table, runners, .. } = &*state;
@@ -100,11 +122,31 @@ fn stores(shared: &Shared) -> BTreeMap<u64, Arc<Database>> {
         let Kind::Entities(name, _) = kind else { return None };
         let database = runners.databases.get(name.as_str())?;
         let (_, row) = table.rows().range(kind.keys()).next()?;
-        // Without a second node, a read would change nothing.
-        table.sessions().values().filter(|it| it.kinds.contains(kind)).nth(1)?;
-        is_on_offer(&state, kind).then(|| (row.created, database.clone()))
+        // Without a second node, a read can only show a repair.
+        let offers = table.sessions().values().filter(|it| it.kinds.contains(kind)).count();
+        let is_read = is_on_offer(&state, kind) && (offers > 1 || database.is_cut_off());
+        is_read.then(|| (row.created, database.clone()))
     };
     runners.offered.keys().filter_map(store).collect()
+}
+
+/// Records the stores for which this node gives way. That outlasts the verdict, which ends with the last other node.
+fn note_cut_off(
+    shared: &Shared,
+    stores: &BTreeMap<u64, Arc<Database>>,
+    reads: &BTreeMap<usize, Reads>,
+) {
+    let verdict: BTreeSet<_> = shared.state.lock().verdict().collect();
+    for (kind, store) in stores {
+        let has_given_way = store.is_cut_off() || verdict.contains(&Defect::Store(*kind));
+        store.set_cut_off(has_given_way && !works(store, reads));
+    }
+}
+
+/// Returns whether a store has just answered.
+fn works(store: &Database, reads: &BTreeMap<usize, Reads>) -> bool {
+    let answered_at = reads.get(&store.marks.address()).and_then(|it| it.answered_at);
+    answered_at.is_some_and(|at| at.elapsed() < SILENCE)
 }
 
 fn condition(
@@ -114,11 +156,8 @@ fn condition(
     reads: &BTreeMap<usize, Reads>,
 ) -> Condition {
     let own = shared.links.own();
-    let works = |store: &Database| {
-        let answered_at = reads.get(&store.marks.address()).and_then(|it| it.answered_at);
-        answered_at.is_some_and(|at| at.elapsed() < SILENCE)
-    };
-    let stores: BTreeMap<_, _> = stores.iter().map(|(kind, it)| (*kind, works(it))).collect();
+    let stores: BTreeMap<_, _> =
+        stores.iter().map(|(kind, it)| (*kind, works(it, reads))).collect();
     let mut defects = BTreeSet::new();
     if !shared.omits(Safeguard::LinkReports) {
         defects.extend(own.unheard.iter().map(|(peer, _)| Defect::Link(*peer)));

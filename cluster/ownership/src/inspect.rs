@@ -97,6 +97,7 @@ impl View for Owned {
         }
         troubles.extend(gives_way(me, &self.shared.state.lock()));
         for (name, database) in &self.shared.state.lock().runners.databases {
+            troubles.extend(database_unchecked(me, name, &database.awaited.lock()));
             troubles.extend(database.refusal.lock().clone().map(|evidence| Trouble {
                 rule: "other_database",
                 blames_database: false,
@@ -141,6 +142,20 @@ fn other_leader(me: &NodeName, leader: &NodeName) -> Trouble {
         consequence: "Each side runs its own owned actors, but they share topics and services.",
         next: "Stop the nodes with the wrong database. Give a staging cluster its own secret or authority.",
     }
+}
+
+/// Describes the nodes that cannot confirm this node's database of a kind, if there are any.
+fn database_unchecked(me: &NodeName, kind: &str, nodes: &[NodeName]) -> Option<Trouble> {
+    let names = list(&nodes.iter().map(NodeName::as_str).collect::<Vec<_>>());
+    (!nodes.is_empty()).then(|| Trouble {
+        rule: "database_unchecked",
+        blames_database: true,
+        title: format!("{me} takes no shards of {kind}."),
+        cause: "The nodes that have run these actors cannot read their database. So none can confirm that this node has the same one, and not a copy.",
+        evidence: format!("The database does not answer {names}."),
+        consequence: "These actors do not answer.",
+        next: "Repair the login or the path of those nodes. If this node's URL is right, you can stop them instead.",
+    })
 }
 
 /// Describes the nodes that lack the format of the table, if there are any.

@@ -24,7 +24,7 @@ use crate::probe::Safeguard;
 use crate::table::client::Client;
 use crate::table::packet::Status;
 use crate::table::seeker;
-use crate::{lateness, leave, rival, session, supervised, suspicion, voters};
+use crate::{condition, lateness, leave, rival, session, supervised, suspicion, voters};
 
 /// Runs until the node stops, or until the sender of `started` is dropped unused.
 pub(crate) async fn run(
@@ -157,7 +157,9 @@ impl Owner for Shared {
     }
 
     fn gives_way(&self) -> Option<&'static str> {
-        self.state.lock().gives_way()
+        let reason = self.state.lock().gives_way();
+        let waits = "has no link with another node yet; see `umbel links`";
+        reason.or_else(|| condition::awaits_links(self).then_some(waits))
     }
 
     fn hand_over(&self, deadline: Duration) -> BoxFuture<'_, ()> {

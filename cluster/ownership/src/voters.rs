@@ -12,6 +12,7 @@ pub use self::commands::VoterError;
 pub(crate) use self::commands::{admit, remove, replace, transfer_lead};
 pub(crate) use self::survivor::floor_above;
 pub use self::survivor::{RecoverError, Survivor};
+use crate::condition::awaits_links;
 use crate::holding::shared::Shared;
 use crate::ownership::Ownership;
 use crate::table::packet::Status;
@@ -85,7 +86,7 @@ impl Ownership {
     }
 
     /// Returns whether this node has a lease, does not leave, and has caught up if it is a voter. A node that gives way,
-    /// because it lacks its database or a link, is not ready either.
+    /// because it lacks its database or a link, is not ready either. Nor is a new one that still waits for a link.
     ///
     /// A rolling restart should wait for this before it stops the next node.
     #[must_use]
@@ -140,6 +141,7 @@ pub(crate) fn unready(shared: &Shared) -> Option<String> {
         _ if own.leaves() => "this node is leaving",
         _ if !has_lease => "this node has no lease",
         _ if gives_way => "this node gives way",
+        _ if awaits_links(shared) => "this node has no link with another node yet",
         Status { disk: None, .. } if votes => "the disk of this voter does not work",
         _ if votes && !is_caught_up(shared) => "this voter has not caught up with the leader",
         _ => return None,

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use umbel::Node;
 use umbel::durable::StoreLog;
 use umbel_ownership::Ownership;
-use umbel_sims::{Fault, Host, Options, Plan, Scenario, StoreFault, World};
+use umbel_sims::{Fault, Host, NetworkFault, Options, Plan, Scenario, StoreFault, World};
 
 type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -38,6 +38,75 @@ impl Poller {
 impl Drop for Poller {
     fn drop(&mut self) {
         self.0.oracle::<Pollers>().lock().dropped.push(self.0.now());
+    }
+}
+
+/// What a node reports at one time.
+#[derive(Debug)]
+struct Sample {
+    node: usize,
+    second: u64,
+    is_ready: bool,
+    has_lease: bool,
+}
+
+/// Runs three nodes, which join the ownership at these seconds. Returns their samples before the faults end.
+fn samples(seed: u64, joins: [u64; 3], plan: Plan) -> Vec<Sample> {
+    let (sender, samples) = std::sync::mpsc::channel();
+    let member = move |host: Host| {
+        let sender = sender.clone();
+        async move {
+            let node = host.node().start().await?;
+            let builder = Ownership::builder(&node).shared_log(StoreLog::new(host.store()));
+            tokio::spawn(async move {
+                sleep(Duration::from_secs(joins[host.number()])).await;
+                let (owned, machine) = (builder.start().await.unwrap(), host.clone());
+                owned.singleton("poller", move || Poller(machine.clone())).await.unwrap();
+                while let second @ ..25 = host.now().as_secs() {
+                    let (is_ready, has_lease) = (owned.is_ready(), owned.has_lease());
+                    sender
+                        .send(Sample { node: host.number(), second, is_ready, has_lease })
+                        .unwrap();
+                    sleep(Duration::from_millis(100)).await;
+                }
+            });
+            Checked::Ok(node)
+        }
+    };
+    let world = World::new(seed).nodes(3, member).lasts(Duration::from_secs(26));
+    let outcome = world.plan(plan).run_once();
+    assert!(outcome.ok, "{outcome}");
+    samples.try_iter().collect()
+}
+
+#[test]
+fn when_the_only_bridge_over_a_missing_link_leaves_the_node_that_has_stayed_keeps_its_lease() {
+    for seed in 0..umbel_testkit::size(2, 20) {
+        let plan = Plan::new()
+            .at(5_000, NetworkFault::PairCut { a: 0, b: 1, ms: 21_000 })
+            .at(17_000, Fault::Leave { node: 2, down_ms: 9_000 });
+        // The last node leads. The first one is the youngest, so it gives way.
+        let samples = samples(seed, [4, 3, 0], plan);
+        for node in [0, 1] {
+            let mut late =
+                samples.iter().filter(|it| it.node == node && it.second >= 16).peekable();
+            assert!(late.peek().is_some());
+            for it in late {
+                assert!(if node == 0 { !it.is_ready } else { it.has_lease }, "seed {seed}: {it:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_node_that_joins_with_a_missing_link_is_never_ready_and_the_others_always_are() {
+    for seed in 0..umbel_testkit::size(2, 20) {
+        let plan = Plan::new().at(1_000, NetworkFault::PairCut { a: 1, b: 2, ms: 25_000 });
+        let samples = samples(seed, [0, 3, 8], plan);
+        assert!(samples.iter().any(|it| it.node == 2 && it.has_lease));
+        for it in samples {
+            assert_eq!(it.is_ready, it.node != 2, "seed {seed}: {it:?}");
+        }
     }
 }
 

@@ -4,28 +4,28 @@
 //! nodes to look for it in theirs. A stored identity would not do: a copy of a database has it too, and a
 //! restore can remove it.
 
+mod lookups;
 mod verdict;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{FuturesUnordered, poll_fn};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::Backoff;
 use umbel_grants::{Command, CommandV2, Key, Kind, Refusal, SessionId};
 use umbel_protocol::NodeName;
 
+use self::lookups::consult;
+pub(crate) use self::lookups::serve;
 use self::verdict::Verdict;
 use crate::clean_up::on_drop;
 use crate::error::{NotOffered, OwnershipError};
 use crate::holding::shared::Shared;
 use crate::log::shared::LogError;
-use crate::table::packet::{Lookup, Packet, Path, Report, Stage};
+use crate::table::packet::{Report, Stage};
 use crate::table::replicated::AnyCommand;
 
 /// The argument that [`OwnershipError::Invalid`] names if the check has failed.
@@ -34,14 +34,8 @@ pub const DATABASE: &str = "database";
 /// Time after which a call of the database counts as failed.
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Time after which the answer to a lookup counts as lost.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// The pauses after attempts that have proved nothing.
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(20), Duration::from_millis(500));
-
-/// Maximum number of lookups in progress. As many again wait, and the senders of further ones try again.
-const LOOKUPS_MAX: usize = 1024;
 
 /// The place for marks in a database.
 pub trait Marks: Send + Sync + 'static {
@@ -67,6 +61,10 @@ pub(crate) struct Database {
     own: Mutex<Report>,
     /// The reason why the last check has refused this node.
     pub(crate) refusal: Mutex<Option<String>>,
+    /// The nodes that hold up the current check, because they have run the kind and cannot read their database.
+    pub(crate) awaited: Mutex<Vec<NodeName>>,
+    /// True from a verdict that the database answers only other nodes, until it answers this one.
+    is_cut_off: AtomicBool,
     /// Held during a check, because a node reports only one stage.
     checking: tokio::sync::Mutex<()>,
 }
@@ -77,10 +75,7 @@ pub(crate) fn require(shared: &Shared, name: &str, marks: Box<dyn Marks>) {
     // A second declaration keeps the first runner.
     let is_declared = |kind: &Kind| matches!(kind, Kind::Entities(it, _) if it.as_str() == name);
     if !runners.offered.keys().any(is_declared) {
-        let (own, refusal, checking) = Default::default();
-        runners
-            .databases
-            .insert(name.to_owned(), Arc::new(Database { marks, own, refusal, checking }));
+        runners.databases.insert(name.to_owned(), Arc::new(Database::new(marks)));
     }
 }
 
@@ -92,6 +87,11 @@ impl Shared {
 }
 
 impl Database {
+    fn new(marks: Box<dyn Marks>) -> Self {
+        let (own, refusal, awaited, is_cut_off, checking) = Default::default();
+        Self { marks, own, refusal, awaited, is_cut_off, checking }
+    }
+
     /// Forgets the check of a session that has ended.
     pub(crate) fn reset(&self) {
         self.own.lock().stage = Stage::Idle;
@@ -102,6 +102,14 @@ impl Database {
         matches!(in_time(self.marks.has(0)).await, Ok(Some(_)))
     }
 
+    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        self.is_cut_off.store(is_cut_off, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
+    }
+
     /// Returns when it is proved whether the other nodes share this database, or when the session has ended.
     pub(crate) async fn check(
         &self,
@@ -110,6 +118,7 @@ impl Database {
         kind: &Kind,
     ) -> Result<(), NotOffered> {
         let _checking = self.checking.lock().await;
+        let _ended = on_drop(|| self.awaited.lock().clear());
         let attempts = async {
             if self.refusal.lock().is_some() {
                 self.until_shared(shared, kind).await?;
@@ -191,6 +200,9 @@ impl Database {
         shared.catch_up(shared.links.decide(command).await?).await;
         let reports = consult(shared, kind, mark).await;
         let verdict = Verdict::of(&shared.links.me, *self.own.lock(), &reports);
+        if verdict == Verdict::Open {
+            self.note_awaited(kind, &reports);
+        }
         match verdict {
             Verdict::Same => {
                 let mut own = self.own.lock();
@@ -219,6 +231,22 @@ impl Database {
         }
     }
 
+    /// Records the nodes that cannot look for a mark, and warns of the first ones.
+    fn note_awaited(&self, kind: &Kind, reports: &[(NodeName, Option<Report>)]) {
+        let is_awaited = |it: Report| it.has_run && it.has_mark.is_none();
+        let awaited = reports.iter().filter(|(_, it)| it.is_some_and(is_awaited));
+        let mut nodes: Vec<_> = awaited.map(|(node, _)| node.clone()).collect();
+        nodes.sort();
+        if std::mem::replace(&mut *self.awaited.lock(), nodes.clone()).is_empty()
+            && let Some(node) = nodes.first()
+        {
+            tracing::warn!(
+                target: "umbel", entities = %kind.name(), %node,
+                "this node takes no shards yet, because another node cannot read the database to compare it: repair or stop that node"
+            );
+        }
+    }
+
     /// Writes a new mark and returns it, or `None` during an outage.
     async fn write_mark(&self, shared: &Shared) -> Result<Option<i64>, OwnershipError> {
         let system = shared.node.system();
@@ -232,7 +260,10 @@ impl Database {
         if own == Report::default() {
             return own;
         }
-        Report { has_mark: in_time(self.marks.has(mark)).await.ok().flatten(), ..own }
+        let has_mark = in_time(self.marks.has(mark)).await.ok().flatten();
+        // New nodes wait for this one during an outage. A fault of its own path is none, and may never end.
+        let has_run = own.has_run && (has_mark.is_some() || !self.is_cut_off());
+        Report { has_mark, has_run, ..own }
     }
 }
 
@@ -251,8 +282,7 @@ pub(crate) async fn compare(shared: &Shared, kind: &Kind, marks: Box<dyn Marks>)
     }
     // No mark is written while no node can look for it.
     hosts_have(shared, kind, 0).await?;
-    let (own, refusal, checking) = Default::default();
-    let database = Database { marks, own, refusal, checking };
+    let database = Database::new(marks);
     let mark = database.write_mark(shared).await.ok()??;
     if hosts_have(shared, kind, mark).await? {
         return Some(true);
@@ -268,59 +298,6 @@ async fn hosts_have(shared: &Shared, kind: &Kind, mark: i64) -> Option<bool> {
     }
     let reports = consult(shared, kind, mark).await.into_iter().filter_map(|(_, it)| it);
     reports.filter(|it| it.has_run).max_by_key(|it| (it.decides(), it.has_mark))?.has_mark
-}
-
-/// Answers the lookups of other nodes, for ever.
-pub(crate) async fn serve(shared: &Shared) {
-    let (sender, mut lookups) = mpsc::channel(LOOKUPS_MAX);
-    shared.links.receivers.write().lookups = Some(sender);
-    let answer = |(from, Lookup { id, kind, mark }): (Path, Lookup)| async move {
-        let report = match shared.database(&kind) {
-            Some(database) => database.report(mark).await,
-            None => Report::default(),
-        };
-        // The other node tries again.
-        let _ = shared.links.send(&from, Packet::Report { id, report });
-    };
-    poll_fn(|context| lookups.poll_recv(context)).for_each_concurrent(LOOKUPS_MAX, answer).await;
-}
-
-/// Asks the other nodes for a mark. Returns their reports when one decides, or when all have arrived.
-async fn consult(shared: &Shared, kind: &Kind, mark: i64) -> Vec<(NodeName, Option<Report>)> {
-    let mut peers: BTreeSet<_> = shared.state.lock().table.database_checkers().cloned().collect();
-    peers.extend(shared.links.present().into_keys().filter(|node| answers_lookups(shared, node)));
-    peers.remove(&shared.links.me);
-    let ask = |node| async move { (look_up(shared, &node, kind, mark).await, node) };
-    let mut lookups: FuturesUnordered<_> = peers.into_iter().map(ask).collect();
-    let mut reports = Vec::new();
-    while let Some((report, node)) = lookups.next().await {
-        reports.push((node, report));
-        if report.is_some_and(Report::decides) {
-            break;
-        }
-    }
-    reports
-}
-
-/// Returns the report of a node, or `None` if it is lost. An absent node without a session counts as idle.
-async fn look_up(shared: &Shared, node: &NodeName, kind: &Kind, mark: i64) -> Option<Report> {
-    let links = &shared.links;
-    let relay = links.leader.borrow().clone().map(|(path, _)| path.via.unwrap_or(path.node));
-    let path = Path { node: node.clone(), via: relay.filter(|_| links.status(node).is_none()) };
-    let send =
-        |id| links.send(&path, Packet::Lookup(Lookup { id, kind: kind.clone(), mark })).is_ok();
-    let expired =
-        shared.until(|state| state.table.database_checkers().all(|it| it != node).then_some(()));
-    tokio::select! {
-        biased;
-        report = timeout(LOOKUP_TIMEOUT, links.lookups.call(send)) => report.ok().flatten(),
-        () = expired, if !answers_lookups(shared, node) => Some(Report::default()),
-    }
-}
-
-/// Returns whether a node is present and can be asked without a session, which it lacks during an outage.
-fn answers_lookups(shared: &Shared, node: &NodeName) -> bool {
-    shared.links.status(node).is_some_and(|it| !it.leaves())
 }
 
 /// Returns the result of a call of the database, or `None` during an outage.

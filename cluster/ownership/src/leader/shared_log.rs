@@ -116,7 +116,10 @@ fn candidate(shared: &Shared, index: u64, head: Option<&Head>) -> Candidate {
     let precedes = present.range(..&links.me).filter(|(node, status)| {
         (all_leave || !status.leaves()) && head.is_none_or(|head| head.leader != node.as_str())
     });
-    let rank = if links.own().leaves() && !all_leave { usize::MAX } else { precedes.count() };
+    // A node that gives way may have no link with the nodes that run the actors.
+    let gives_way = shared.state.lock().gives_way().is_some();
+    let is_last = gives_way || (links.own().leaves() && !all_leave);
+    let rank = if is_last { usize::MAX } else { precedes.count() };
     let counts_strangers = shared.omits(Safeguard::OnlyMembers);
     let reach = if counts_strangers { present.len() } else { links.read(Roster::reach) };
     Candidate { index, reach, has_leader, rank }

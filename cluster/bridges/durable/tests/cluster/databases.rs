@@ -1,6 +1,7 @@
 //! Nodes that do not share their database.
 
 mod outsiders;
+mod unreachable;
 
 use std::time::Duration;
 
