@@ -82,7 +82,7 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
                 if (opened_at.elapsed() > shared.request_timeout() || !awaits_links(shared))
                     && let Some(holdings) = shared.state.lock().holdings.as_mut()
                 {
-                    holdings.is_new = false;
+                    holdings.awaits_links = false;
                 }
                 let stores = stores(shared);
                 note_cut_off(shared, &stores, &reads);
@@ -103,7 +103,9 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
 pub(crate) fn awaits_links(shared: &Shared) -> bool {
     let mut older: Vec<_> = {
         let state = shared.state.lock();
-        let Some(holdings) = state.holdings.as_ref().filter(|it| it.is_new) else { return false };
+        let Some(holdings) = state.holdings.as_ref().filter(|it| it.awaits_links) else {
+            return false;
+        };
         (state.table.sessions().range(..holdings.session))
             .filter(|(_, it)| !it.is_leaving && it.kinds.iter().any(|kind| !kind.is_label()))
             .map(|(id, it)| (*id, it.enrolment.node.clone()))

@@ -97,7 +97,8 @@ impl View for Owned {
         }
         troubles.extend(gives_way(me, &self.shared.state.lock()));
         for (name, database) in &self.shared.state.lock().runners.databases {
-            troubles.extend(database_unchecked(me, name, &database.awaited.lock()));
+            let wait = database.wait.lock();
+            troubles.extend(database_unchecked(me, name, &Vec::from_iter(wait.overdue())));
             troubles.extend(database.refusal.lock().clone().map(|evidence| Trouble {
                 rule: "other_database",
                 blames_database: false,
@@ -145,8 +146,8 @@ fn other_leader(me: &NodeName, leader: &NodeName) -> Trouble {
 }
 
 /// Describes the nodes that cannot confirm this node's database of a kind, if there are any.
-fn database_unchecked(me: &NodeName, kind: &str, nodes: &[NodeName]) -> Option<Trouble> {
-    let names = list(&nodes.iter().map(NodeName::as_str).collect::<Vec<_>>());
+fn database_unchecked(me: &NodeName, kind: &str, nodes: &[&str]) -> Option<Trouble> {
+    let names = list(nodes);
     (!nodes.is_empty()).then(|| Trouble {
         rule: "database_unchecked",
         blames_database: true,

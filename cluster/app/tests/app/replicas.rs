@@ -91,7 +91,7 @@ async fn a_replica_with_an_empty_database_fails_its_start_if_it_has_another_way_
     assert_eq!(add(&running).await, 1);
     let dns = format!("cluster.dns = '{}'", running.node().address().unwrap());
     let why = start(folder.path(), empty.as_str(), SECRET, &dns).await.unwrap_err().to_string();
-    assert!(why.contains("database"), "{why}");
+    assert!(why.contains("another database"), "{why}");
     assert_eq!(add(&running).await, 2);
 }
 

@@ -6,6 +6,7 @@
 
 mod lookups;
 mod verdict;
+mod wait;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,11 +17,11 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::Backoff;
 use umbel_grants::{Command, CommandV2, Key, Kind, Refusal, SessionId};
-use umbel_protocol::NodeName;
 
 use self::lookups::consult;
 pub(crate) use self::lookups::serve;
 use self::verdict::Verdict;
+use self::wait::Wait;
 use crate::clean_up::on_drop;
 use crate::error::{NotOffered, OwnershipError};
 use crate::holding::shared::Shared;
@@ -61,8 +62,8 @@ pub(crate) struct Database {
     own: Mutex<Report>,
     /// The reason why the last check has refused this node.
     pub(crate) refusal: Mutex<Option<String>>,
-    /// The nodes that hold up the current check, because they have run the kind and cannot read their database.
-    pub(crate) awaited: Mutex<Vec<NodeName>>,
+    /// The nodes that hold up the check in this session. An offer repeats a check that has timed out.
+    pub(crate) wait: Mutex<Wait>,
     /// True from a verdict that the database answers only other nodes, until it answers this one.
     is_cut_off: AtomicBool,
     /// Held during a check, because a node reports only one stage.
@@ -88,13 +89,14 @@ impl Shared {
 
 impl Database {
     fn new(marks: Box<dyn Marks>) -> Self {
-        let (own, refusal, awaited, is_cut_off, checking) = Default::default();
-        Self { marks, own, refusal, awaited, is_cut_off, checking }
+        let (own, refusal, wait, is_cut_off, checking) = Default::default();
+        Self { marks, own, refusal, wait, is_cut_off, checking }
     }
 
     /// Forgets the check of a session that has ended.
     pub(crate) fn reset(&self) {
         self.own.lock().stage = Stage::Idle;
+        self.wait.lock().end();
     }
 
     /// Returns whether a read succeeds.
@@ -118,7 +120,6 @@ impl Database {
         kind: &Kind,
     ) -> Result<(), NotOffered> {
         let _checking = self.checking.lock().await;
-        let _ended = on_drop(|| self.awaited.lock().clear());
         let attempts = async {
             if self.refusal.lock().is_some() {
                 self.until_shared(shared, kind).await?;
@@ -184,7 +185,11 @@ impl Database {
         session: SessionId,
         kind: &Kind,
     ) -> Result<bool, NotOffered> {
-        let Some(mark) = self.write_mark(shared).await? else { return Ok(false) };
+        let Some(mark) = self.write_mark(shared).await? else {
+            self.wait.lock().end();
+            return Ok(false);
+        };
+        self.set_cut_off(false);
         self.own.lock().stage = Stage::Checking;
         let attempt = on_drop(|| {
             let mut own = self.own.lock();
@@ -200,9 +205,8 @@ impl Database {
         shared.catch_up(shared.links.decide(command).await?).await;
         let reports = consult(shared, kind, mark).await;
         let verdict = Verdict::of(&shared.links.me, *self.own.lock(), &reports);
-        if verdict == Verdict::Open {
-            self.note_awaited(kind, &reports);
-        }
+        let undecided = if verdict == Verdict::Open { &reports[..] } else { &[] };
+        self.wait.lock().follow(kind, undecided, shared.lease);
         match verdict {
             Verdict::Same => {
                 let mut own = self.own.lock();
@@ -228,22 +232,6 @@ impl Database {
                 Ok(false)
             }
             Verdict::Differs(_) | Verdict::Open => Ok(false),
-        }
-    }
-
-    /// Records the nodes that cannot look for a mark, and warns of the first ones.
-    fn note_awaited(&self, kind: &Kind, reports: &[(NodeName, Option<Report>)]) {
-        let is_awaited = |it: Report| it.has_run && it.has_mark.is_none();
-        let awaited = reports.iter().filter(|(_, it)| it.is_some_and(is_awaited));
-        let mut nodes: Vec<_> = awaited.map(|(node, _)| node.clone()).collect();
-        nodes.sort();
-        if std::mem::replace(&mut *self.awaited.lock(), nodes.clone()).is_empty()
-            && let Some(node) = nodes.first()
-        {
-            tracing::warn!(
-                target: "umbel", entities = %kind.name(), %node,
-                "this node takes no shards yet, because another node cannot read the database to compare it: repair or stop that node"
-            );
         }
     }
 

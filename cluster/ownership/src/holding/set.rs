@@ -33,7 +33,7 @@ pub(crate) struct Holdings {
     /// The defects for which the node gives way.
     pub(crate) verdict: BTreeSet<Defect>,
     /// True until the node has had all its links, or the leader has had the time for a verdict.
-    pub(crate) is_new: bool,
+    pub(crate) awaits_links: bool,
     freezes: watch::Sender<()>,
     held: BTreeMap<Key, Held>,
     /// The markers that this node sends for the moves in progress, with the epochs that they end.
@@ -82,7 +82,7 @@ impl Holdings {
             endless,
             is_frozen: false,
             verdict: BTreeSet::new(),
-            is_new: true,
+            awaits_links: true,
             freezes: watch::Sender::default(),
             held,
             markers,

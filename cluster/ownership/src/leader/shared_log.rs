@@ -16,6 +16,7 @@ use std::fmt;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
+use umbel_grants::__private::Defect;
 
 pub(crate) use self::comparison::refused;
 pub(crate) use self::expiry::expired;
@@ -116,9 +117,9 @@ fn candidate(shared: &Shared, index: u64, head: Option<&Head>) -> Candidate {
     let precedes = present.range(..&links.me).filter(|(node, status)| {
         (all_leave || !status.leaves()) && head.is_none_or(|head| head.leader != node.as_str())
     });
-    // A node that gives way may have no link with the nodes that run the actors.
-    let gives_way = shared.state.lock().gives_way().is_some();
-    let is_last = gives_way || (links.own().leaves() && !all_leave);
+    // The node at the other end runs the actors, and would lose its lease under this one.
+    let lacks_link = shared.state.lock().verdict().any(|it| matches!(it, Defect::Link(_)));
+    let is_last = lacks_link || (links.own().leaves() && !all_leave);
     let rank = if is_last { usize::MAX } else { precedes.count() };
     let counts_strangers = shared.omits(Safeguard::OnlyMembers);
     let reach = if counts_strangers { present.len() } else { links.read(Roster::reach) };

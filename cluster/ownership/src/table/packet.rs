@@ -284,7 +284,8 @@ pub(crate) struct Lookup {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) stage: Stage,
-    /// True if the node was admitted in any session, and not refused since. False while it gives way for this database.
+    /// True if the node was admitted in any session, and not refused since. False from its giving way for
+    /// this database until a read succeeds.
     pub(crate) has_run: bool,
     /// `None` if the node has not read its database.
     pub(crate) has_mark: Option<bool>,

@@ -70,8 +70,12 @@ async fn look_up(shared: &Shared, node: &NodeName, kind: &Kind, mark: i64) -> Op
         () = expired, if !answers_lookups(shared, node) => Report::default(),
     };
     // An admission ends with its session, which a node without its database may not have noticed.
-    let is_cut_off = report.stage == Stage::Admitted && !report.has_run;
-    Some(if is_cut_off && !has_session(&shared.state.lock()) { Report::default() } else { report })
+    let has_given_way = report.stage == Stage::Admitted && !report.has_run;
+    Some(if has_given_way && !has_session(&shared.state.lock()) {
+        Report::default()
+    } else {
+        report
+    })
 }
 
 /// Returns whether a node is present and can be asked without a session, which it lacks during an outage.

@@ -80,3 +80,20 @@ async fn if_all_nodes_have_lost_the_database_together_a_new_one_names_them_and_s
     b.counts(2).await;
     assert_eq!(b.wait(), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_names_one_that_has_given_way_and_keeps_its_session() {
+    let (cluster, store) = (Cluster::new(Voters), MemoryStore::new());
+    let a = cluster.member("a", &[], &store).await.unwrap();
+    let (_b, switch) = switched(&cluster, "b", &store).await;
+    a.counts(1).await;
+    switch.disconnect();
+    sleep(MINUTE / 4).await;
+    a.owned.node().leave(MINUTE).await;
+    let c = cluster.member("c", &["b"], &store).await.unwrap();
+    assert_eq!(c.wait().unwrap(), "The database does not answer b.");
+    switch.connect(&store);
+    c.counts(2).await;
+    sleep(MINUTE / 60).await;
+    assert_eq!(c.wait(), None);
+}
