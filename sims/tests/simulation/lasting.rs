@@ -41,7 +41,7 @@ impl Drop for Poller {
     }
 }
 
-/// What a node reports at one time.
+/// The state of a node at one time.
 #[derive(Debug)]
 struct Sample {
     node: usize,
