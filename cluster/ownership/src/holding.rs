@@ -9,6 +9,7 @@ pub(crate) mod inbox;
 pub(crate) mod jobs;
 pub(crate) mod loan;
 mod markers;
+mod order;
 pub(crate) mod report;
 pub(crate) mod routes;
 pub(crate) mod set;
@@ -28,6 +29,7 @@ use umbel_grants::{Command, Ending, Enrolment, Grants, Key, Move, Name, Row, Ses
 use umbel_protocol::NodeId;
 
 use self::census::Census;
+pub(crate) use self::order::Order;
 use crate::clean_up::on_drop;
 use crate::holding::shared::{Shared, State};
 use crate::probe::Safeguard;
@@ -98,16 +100,6 @@ pub(crate) struct Holding {
     /// Returns whether the actor now has parts that a freeze would not stop.
     pub(crate) resists_freeze: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     pub(crate) orders: watch::Receiver<Order>,
-}
-
-/// The instruction for a holding.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
-    Run,
-    Move(Move),
-    Stop,
-    /// Stop, because the session is about to close.
-    Close,
 }
 
 /// The effect of a lapse of the node's lease on a holding.
@@ -215,8 +207,7 @@ impl Holding {
 
     /// Waits until the actor must end.
     pub(crate) async fn next_order(&self) -> Order {
-        let mut orders = self.orders.clone();
-        orders.wait_for(|order| *order != Order::Run).await.map_or(Order::Close, |order| *order)
+        Order::next(self.orders.clone()).await
     }
 
     /// Returns the next holder, unless its session has ended. Waits until the deadline for one that is
