@@ -86,13 +86,15 @@ fn a_tell_with_a_deadline_gets_room_beside_a_caller_that_keeps_the_mailbox_full(
 fn a_tell_that_finds_no_room_fails_at_its_deadline_and_does_not_run() {
     assert_row("a tell to a busy actor", BOTH, async |site| {
         occupy(site).await;
+        // One random call in 256 makes an entity's senders wait. That would be too late for 2,500 in one run of 2,400.
+        let enough = if matches!(site.subject, Handle::Stored(_)) { 2500 } else { 10_000 };
         let (began, mut accepted) = (Instant::now(), 0);
         let why = loop {
             // Large calls use up the credit of a link. An entity and a local actor count calls instead.
             let (since, ballast) =
                 (Instant::now(), "x".repeat(if accepted < 100 { 10_000 } else { 0 }));
             match on!(site.subject, it => it.step(accepted, ballast).within(SECOND).tell().await) {
-                Ok(()) if accepted == 2500 => {
+                Ok(()) if accepted == enough => {
                     assert_eq!(site.final_count().await, accepted + 1);
                     return "is stored";
                 }
