@@ -1,23 +1,21 @@
 //! The test that an interface still fits its earlier versions.
 //!
-//! `trace` finds the `shape` of each type, with the deserializers `probe` and `sample`. A `record` has the
-//! shapes of all methods, and `text` is its file. `review` compares two records, and `difference` two shapes.
+//! A `record` has the shapes of all methods, which `umbel-shapes` finds, and `text` is its file. `review` compares
+//! two records, and `difference` two shapes.
 
 mod difference;
-mod probe;
 mod record;
 mod review;
-mod shape;
 #[cfg(test)]
 mod tests;
 mod text;
-mod trace;
 
 use std::io::ErrorKind;
 use std::path::Path;
 use std::{env, fs};
 
 use umbel_actors::methods::Remote;
+use umbel_shapes::{shape, trace};
 
 use self::record::Record;
 use self::review::Review;

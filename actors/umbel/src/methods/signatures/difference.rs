@@ -32,7 +32,7 @@ pub(super) fn between<'a>(before: &'a Type, now: &'a Type) -> Vec<Difference<'a>
     let (mut differences, mut seen) = (Vec::new(), BTreeSet::new());
     let mut pairs = vec![(String::new(), &before.shape, &now.shape)];
     while let Some((path, old, new)) = pairs.pop() {
-        let (old, new) = (resolve(before, old), resolve(now, new));
+        let (old, new) = (before.resolve(old), now.resolve(new));
         if !seen.insert((ptr::from_ref(old), ptr::from_ref(new))) {
             continue;
         }
@@ -71,13 +71,5 @@ pub(super) fn between<'a>(before: &'a Type, now: &'a Type) -> Vec<Difference<'a>
 }
 
 fn keeps_a_name(old: &Member, new: &Member) -> bool {
-    old.names.is_empty() || old.names.iter().any(|name| new.names.contains(name))
-}
-
-/// Follows names to their definitions. Returns a name only if that leads in a circle.
-fn resolve<'a>(of: &'a Type, shape: &'a Shape) -> &'a Shape {
-    (0..of.definitions.len()).fold(shape, |shape, _| match shape {
-        Shape::Named(name) => of.definitions.get(name).unwrap_or(shape),
-        _ => shape,
-    })
+    old.names.is_empty() || old.shares_a_name(new)
 }

@@ -145,16 +145,14 @@ impl<'a> Parser<'a> {
         let part = |it: &mut Self| it.shape(depth + 1);
         let member = |it: &mut Self| {
             let names = it.names()?;
-            Ok(Member {
-                names,
-                shape: if it.eat(":") { part(it)? } else { Shape::Fields(Vec::new()) },
-            })
+            let shape = if it.eat(":") { part(it)? } else { Shape::Fields(Vec::new()) };
+            Ok(Member::new(names, shape))
         };
         if let Some(word) = BUILTINS.iter().find(|word| self.eat(word)) {
             let parts = if self.eat("<") { self.list(">", part)? } else { Vec::new() };
             Ok(Shape::Builtin(word, parts))
         } else if self.eat("(") {
-            let element = |it: &mut Self| Ok(Member { names: Vec::new(), shape: part(it)? });
+            let element = |it: &mut Self| Ok(Member::new(Vec::new(), part(it)?));
             self.list(")", element).map(Shape::Fields)
         } else if self.eat("struct") {
             self.require("{").and_then(|()| self.list("}", member)).map(Shape::Fields)

@@ -6,17 +6,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use serde::de::DeserializeOwned;
 use umbel_actors::Reply;
-use umbel_actors::methods::serde::de::DeserializeOwned;
 use umbel_actors::wire::{
     self, ActorPath, Answers, Deliver, Encode, Imported, Pending, Unanswered, Wire, WireError,
 };
 
-use super::probe::{Kind, Part, Probe, Search, Step};
-use super::shape::{BUILTINS, Member, OPAQUE, Shape, Type, word};
+use crate::probe::{Kind, Part, Probe, Search, Step};
+use crate::shape::{BUILTINS, Member, OPAQUE, Shape, Type, word};
 
 /// The number that the probe gives to a `u64`. No sample has it.
-pub(super) const PROBED: u64 = 2;
+pub(crate) const PROBED: u64 = 2;
 
 /// Maximum number of attempts to make up the values on the way to one part.
 const ATTEMPTS_MAX: usize = 500;
@@ -29,6 +29,7 @@ struct Tracer {
     /// A function that deserializes the type.
     run: fn(Probe<'_>),
     root: &'static str,
+    is_json: bool,
     path: Vec<Step>,
     /// The unnamed parts that the path leads through, since the last named one.
     open: Vec<Part>,
@@ -40,13 +41,18 @@ struct Tracer {
 #[derive(Default)]
 struct Unplugged(AtomicBool);
 
-/// Returns the type of a value.
-pub(super) fn value<T: DeserializeOwned>() -> Type {
+/// Returns the type of a value in a message between nodes.
+pub fn value<T: DeserializeOwned>() -> Type {
     Tracer::new::<T>().finish(&[])
 }
 
+/// Returns the type of a value in JSON, and notes the fields that it requires.
+pub fn json<T: DeserializeOwned>() -> Type {
+    Tracer { is_json: true, ..Tracer::new::<T>() }.finish(&[])
+}
+
 /// Returns the names and the type of each field of a struct.
-pub(super) fn fields<T: DeserializeOwned>() -> Vec<(Vec<&'static str>, Type)> {
+pub fn fields<T: DeserializeOwned>() -> Vec<(Vec<&'static str>, Type)> {
     let mut tracer = Tracer::new::<T>();
     let Some((Part { kind: Kind::Struct(names), .. }, _)) = tracer.probe() else {
         return vec![(vec![OPAQUE], value::<T>())];
@@ -63,6 +69,7 @@ impl Tracer {
         Self {
             run: |probe| drop(T::deserialize(probe)),
             root: type_name::<T>(),
+            is_json: false,
             path: Vec::new(),
             open: Vec::new(),
             names: BTreeMap::new(),
@@ -78,15 +85,20 @@ impl Tracer {
 
     /// Returns the part at the end of the path. For a reply, also returns the Rust type around it.
     fn probe(&self) -> Option<(Part, Option<&'static str>)> {
+        self.probe_offering(Vec::new())
+    }
+
+    fn probe_offering(&self, offered: Vec<&'static str>) -> Option<(Part, Option<&'static str>)> {
         let unplugged = Arc::new(Unplugged::default());
         let wire: Arc<dyn Wire> = unplugged.clone();
-        let mut search = Search::default();
+        let mut search = Search { is_json: self.is_json, offered, ..Search::default() };
         for _ in 0..ATTEMPTS_MAX {
             search.within = self.root;
             let probe = Probe { path: &self.path, search: &mut search };
-            // A type that panics at a sample has rejected it.
-            drop(catch_unwind(AssertUnwindSafe(|| wire::scope(&wire, || (self.run)(probe)))));
-            if search.found.is_some() || !search.sampler.advance() {
+            let walk = catch_unwind(AssertUnwindSafe(|| wire::scope(&wire, || (self.run)(probe))));
+            // A type that panics at a sample has rejected it. Each start traces JSON, and would print all those panics.
+            let has_given_up = self.is_json && walk.is_err();
+            if search.found.is_some() || has_given_up || !search.sampler.advance() {
                 break;
             }
         }
@@ -143,7 +155,7 @@ impl Tracer {
         let first = [Step::Index(0)];
         match kind {
             Kind::Plain(word) => Shape::plain(word),
-            Kind::Identifier(_) => Shape::plain(OPAQUE),
+            Kind::Identifier(_) | Kind::Missing(_) => Shape::plain(OPAQUE),
             Kind::Option => Shape::Builtin("option", vec![self.part(&[Step::Content])]),
             Kind::List => match self.part(&first) {
                 Shape::Builtin("u8", _) => Shape::plain("bytes"),
@@ -158,13 +170,19 @@ impl Tracer {
                 let element = |index| {
                     let steps = [Step::Index(index)];
                     let steps = if index < ELEMENTS_MAX { &steps[..] } else { &[] };
-                    Member { names: Vec::new(), shape: self.part(steps) }
+                    Member::new(Vec::new(), self.part(steps))
                 };
                 Shape::Fields((0..length.min(ELEMENTS_MAX + 1)).map(element).collect())
             }
-            Kind::Struct(names) => Shape::Fields(
-                self.named(names, |index, name| vec![Step::Field(name), Step::Index(index)]),
-            ),
+            Kind::Struct(names) => {
+                let mut fields =
+                    self.named(names, |index, name| vec![Step::Field(name), Step::Index(index)]);
+                // A type may panic at a sample, which must not end the program.
+                if self.is_json && cfg!(panic = "unwind") {
+                    self.find_required(&mut fields);
+                }
+                Shape::Fields(fields)
+            }
             Kind::Enum(names) => {
                 Shape::Variants(self.named(names, |index, _| vec![Step::Index(index)]))
             }
@@ -177,11 +195,30 @@ impl Tracer {
         steps: fn(usize, &'static str) -> Vec<Step>,
     ) -> Vec<Member> {
         let members = self.members(names).into_iter().enumerate();
-        let member = |(index, names): (_, Vec<_>)| Member {
-            shape: self.part(&steps(index, names[0])),
-            names: names.into_iter().map(word).collect(),
+        let member = |(index, names): (_, Vec<_>)| {
+            let shape = self.part(&steps(index, names[0]));
+            Member::new(names.into_iter().map(word).collect(), shape)
         };
         members.map(member).collect()
+    }
+
+    /// Finds the fields that a struct needs. It names them in order, so the search ends at the first without a sample.
+    fn find_required(&mut self, fields: &mut [Member]) {
+        let mut required = Vec::new();
+        let is_complete = loop {
+            let found = self.after(Step::Missing, |it| it.probe_offering(required.clone()));
+            match found.map(|(part, _)| part.kind) {
+                Some(Kind::Missing(Some(name))) if !required.contains(&name) => required.push(name),
+                kind => break kind == Some(Kind::Missing(None)),
+            }
+        };
+        let mut is_known = is_complete;
+        for field in fields.iter_mut().rev() {
+            let is_required = required.iter().any(|it| field.names.contains(&word(it)));
+            is_known |= is_required;
+            let is_option = matches!(field.shape, Shape::Builtin("option", _));
+            field.is_required = (is_known || is_option).then_some(is_required);
+        }
     }
 
     /// Groups the names of fields or variants with their aliases.

@@ -6,36 +6,41 @@
 use std::any::type_name;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use umbel_actors::__private::sampler::Sampler;
-use umbel_actors::methods::serde::de::value::{BorrowedStrDeserializer, Error, U32Deserializer};
-use umbel_actors::methods::serde::de::{
+use serde::de::value::{BorrowedStrDeserializer, Error, U32Deserializer};
+use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess,
     Visitor,
 };
-use umbel_actors::methods::serde::forward_to_deserialize_any;
+use serde::forward_to_deserialize_any;
+use umbel_actors::__private::sampler::Sampler;
 
-use super::shape::OPAQUE;
+use crate::required::{self, Refusal};
+use crate::shape::{NULL, OPAQUE};
 
 type Names = &'static [&'static str];
 
 /// The deserializer. `path` is the rest of the way.
-pub(super) struct Probe<'a> {
-    pub(super) path: &'a [Step],
-    pub(super) search: &'a mut Search,
+pub(crate) struct Probe<'a> {
+    pub(crate) path: &'a [Step],
+    pub(crate) search: &'a mut Search,
 }
 
 /// The state of one walk.
 #[derive(Default)]
-pub(super) struct Search {
-    pub(super) found: Option<Part>,
-    pub(super) sampler: Sampler,
+pub(crate) struct Search {
+    pub(crate) found: Option<Part>,
+    pub(crate) sampler: Sampler,
     /// The name of the innermost Rust type on the way that serde has revealed.
-    pub(super) within: &'static str,
+    pub(crate) within: &'static str,
+    /// True if the type should behave as it does for JSON.
+    pub(crate) is_json: bool,
+    /// The fields that a struct gets after [`Step::Missing`].
+    pub(crate) offered: Vec<&'static str>,
 }
 
 /// The way from a value to one of its parts.
 #[derive(Clone, Copy)]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// An element or a variant. In a map, 0 is the key and 1 the value.
     Index(usize),
     Field(&'static str),
@@ -43,20 +48,22 @@ pub(super) enum Step {
     Content,
     /// The name of a field or a variant, which leads to a [`Kind::Identifier`].
     Identifier(&'static str),
+    /// The first field that a struct misses, which leads to a [`Kind::Missing`].
+    Missing,
 }
 
 /// A part of a type, without its own parts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Part {
-    pub(super) kind: Kind,
+pub(crate) struct Part {
+    pub(crate) kind: Kind,
     /// The name that serde gives a struct or an enum.
-    pub(super) name: Option<&'static str>,
+    pub(crate) name: Option<&'static str>,
     /// The Rust type of the visitor. It distinguishes types within one run, and is never stored.
-    pub(super) visitor: &'static str,
+    pub(crate) visitor: &'static str,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Plain(&'static str),
     Option,
     List,
@@ -67,6 +74,8 @@ pub(super) enum Kind {
     Enum(Names),
     /// A number that a name shares with its aliases.
     Identifier(u64),
+    /// A field that a struct needs, or `None` if it has all of those.
+    Missing(Option<&'static str>),
 }
 
 /// The parts of a value, of which `Step` selects one.
@@ -88,6 +97,21 @@ impl<'a> Probe<'a> {
 
     fn end<T>(self, kind: Kind) -> Result<T, Error> {
         self.step::<()>(kind, None).and_then(|_| give_up())
+    }
+
+    fn unit<T>(self) -> Result<T, Error> {
+        let kind = if self.search.is_json { Kind::Plain(NULL) } else { Kind::Tuple(0) };
+        self.end(kind)
+    }
+
+    /// Notes the first field that a struct misses.
+    fn missing<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        let Search { offered, sampler, .. } = &mut *self.search;
+        match required::offer(offered, sampler, visitor) {
+            Ok(()) => self.end(Kind::Missing(None)),
+            Err(Refusal::Missing(name)) => self.end(Kind::Missing(Some(name))),
+            Err(Refusal::Sample) => give_up(),
+        }
     }
 
     fn enter<'de, S: DeserializeSeed<'de>, T>(&mut self, seed: S) -> Result<T, Error> {
@@ -119,6 +143,7 @@ impl<'a> Probe<'a> {
     ) -> Result<V::Value, Error> {
         match self.step::<V>(kind, name)? {
             Parts(Step::Content, content) => visitor.visit_newtype_struct(content),
+            Parts(Step::Missing, probe) => probe.missing(visitor),
             parts @ Parts(Step::Index(_), _) => visitor.visit_seq(parts),
             parts => visitor.visit_map(parts),
         }
@@ -150,21 +175,21 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     forward_to_deserialize_any! { identifier ignored_any }
 
     fn is_human_readable(&self) -> bool {
-        false
+        self.search.is_json
     }
 
     /// Returns a number, because a `Reply` shows itself only by passing that number to the wire.
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         drop(self.end::<()>(Kind::Plain("u64")));
-        visitor.visit_u64(super::trace::PROBED)
+        visitor.visit_u64(crate::trace::PROBED)
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
-        self.end(Kind::Tuple(0))
+        self.unit()
     }
 
     fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &str, _: V) -> Result<V::Value, Error> {
-        self.end(Kind::Tuple(0))
+        self.unit()
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -246,7 +271,7 @@ impl<'de> MapAccess<'de> for Parts<'_> {
         match self.0 {
             Step::Field(name) => seed.deserialize(BorrowedStrDeserializer::new(name)).map(Some),
             Step::Identifier(name) => self.1.identify(seed, name),
-            Step::Index(_) | Step::Content => self.next_element_seed(seed),
+            Step::Index(_) | Step::Content | Step::Missing => self.next_element_seed(seed),
         }
     }
 
@@ -276,7 +301,7 @@ impl<'a, 'de> EnumAccess<'de> for Parts<'a> {
                 Ok((seed.deserialize(U32Deserializer::<Error>::new(index as u32))?, self.1))
             }
             Step::Identifier(name) => self.1.identify(seed, name),
-            Step::Field(_) | Step::Content => give_up(),
+            Step::Field(_) | Step::Content | Step::Missing => give_up(),
         }
     }
 }
@@ -285,7 +310,7 @@ impl<'de> VariantAccess<'de> for Probe<'_> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {
-        self.end(Kind::Tuple(0))
+        self.unit()
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(mut self, seed: S) -> Result<S::Value, Error> {
