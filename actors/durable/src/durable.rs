@@ -17,6 +17,7 @@ use umbel_actors::__private::methods::Retryable;
 use umbel_actors::methods::{DurableError, ErrorClass};
 use umbel_actors::supervision::__private::with_causes;
 
+use self::methods::EventType;
 use self::turn::Turn;
 use crate::limits::reason;
 
@@ -74,9 +75,15 @@ pub trait Durable: Default + Serialize + DeserializeOwned + Send + 'static {
     /// reads would see such a change. A write never sees it, so it is never stored.
     const SHARES_STATE: bool = false;
 
-    /// The check that an event has the type of the option `event`.
+    /// True if an actor's first write stores its state even if that equals the `Default`. Otherwise such an actor
+    /// has no row, and changes with the `Default`.
+    ///
+    /// Set it if the `Default` reads a clock or a random number, or if a later version may change it.
+    const STORES_DEFAULT: bool = false;
+
+    /// The type of the option `event`.
     #[doc(hidden)]
-    const __CHECK_EVENT: fn(&str) -> Result<(), String> = |_| Ok(());
+    const __EVENT: Option<EventType> = None;
 
     /// The messages that an actor handles.
     type Message: Serialize + DeserializeOwned + Send + 'static;

@@ -13,7 +13,7 @@ use umbel_derive::DebugAsDisplay;
 use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::limits::duration;
-use crate::store::{EventRow, LIST_BYTES, SHARDS, Store, StoreError, shards};
+use crate::store::{EventRow, EventRows, LIST_BYTES, SHARDS, Store, StoreError, shards};
 
 /// Maximum number of events of one shard on a page.
 const SHARD_EVENTS_MAX: usize = 64;
@@ -26,6 +26,15 @@ pub struct Cursor(pub(crate) Box<[u64; SHARDS]>);
 /// A cursor as it is stored, after the version of its format.
 #[derive(Serialize, Deserialize)]
 struct Encoded(u32, Vec<u64>);
+
+/// The rows from which a page is made.
+struct Selection {
+    rows: EventRows,
+    /// The number of rows of each shard that the page takes.
+    share: usize,
+    /// True if a shard may have events although it has no row.
+    is_cut: bool,
+}
 
 /// An event that a turn has [recorded](crate::Turn::record).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,12 +120,22 @@ impl Cursor {
         kind: &str,
     ) -> Result<Page, EventsError> {
         let rows = store.events(kind, &self.0, SHARD_EVENTS_MAX).await?;
+        let is_cut = rows.events.iter().map(|it| it.json.len()).sum::<usize>() >= LIST_BYTES;
+        let share = share(events, &rows.events);
+        self.page(Selection { rows, share, is_cut }, store, kind).await
+    }
+
+    async fn page(
+        &self,
+        Selection { rows, share, is_cut }: Selection,
+        store: &dyn Store,
+        kind: &str,
+    ) -> Result<Page, EventsError> {
         if self.0.iter().zip(rows.heads).any(|(seen, head)| *seen > head) {
             return Err(EventsError::Ahead);
         }
-        let is_cut = rows.events.iter().map(|it| it.json.len()).sum::<usize>() >= LIST_BYTES;
         let mut page = Page { events: Vec::new(), next: self.clone(), missed: 0, has_more: false };
-        let mut room = [share(events, &rows.events); SHARDS];
+        let mut room = [share; SHARDS];
         let mut gaps = Vec::new();
         for EventRow { shard, number, key, at, json } in rows.events {
             let Some(left) = room[usize::from(shard)].checked_sub(1) else { continue };
@@ -139,6 +158,46 @@ impl Cursor {
         }
         Ok(page)
     }
+}
+
+/// Returns a page of the oldest events after a cursor: at most `events`, which must not be 0.
+///
+/// With a limit of 1, the page has either one event or a number of missed ones.
+///
+/// # Errors
+/// Returns an [`EventsError`].
+pub async fn oldest_events(
+    cursor: &Cursor,
+    events: usize,
+    store: &dyn Store,
+    kind: &str,
+) -> Result<Page, EventsError> {
+    let mut rows = store.events(kind, &cursor.0, events.min(SHARD_EVENTS_MAX)).await?;
+    // An event counts as no older than those before it in its shard, so that each shard keeps its order.
+    let mut latest = [i64::MIN; SHARDS];
+    let mut timed = Vec::new();
+    for row in std::mem::take(&mut rows.events) {
+        let time = &mut latest[usize::from(row.shard)];
+        *time = row.at.max(*time);
+        timed.push((*time, row));
+    }
+    timed.sort_by_key(|(time, _)| *time);
+    rows.events = timed.into_iter().take(events).map(|(_, row)| row).collect();
+    let first_shard = rows.events.first().map(|it| usize::from(it.shard));
+    let selection = Selection { rows, share: events, is_cut: first_shard.is_some() };
+    let mut page = cursor.page(selection, store, kind).await?;
+    if let Some(shard) = first_shard.filter(|_| events == 1 && page.missed > 0) {
+        page.events.clear();
+        page.next.0[shard] -= 1;
+        page.has_more = true;
+    }
+    Ok(page)
+}
+
+/// Returns the number of the last event that a cursor has seen in each shard.
+#[must_use]
+pub fn seen_events(cursor: &Cursor) -> &[u64; SHARDS] {
+    &cursor.0
 }
 
 /// Returns the most rows of each shard with which a page keeps its limit, but at least one.

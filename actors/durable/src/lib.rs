@@ -83,7 +83,7 @@ pub use self::durable::answer::answer_by;
 pub use self::durable::answer::{Answerer, Json, answer};
 pub use self::durable::letter::Letter;
 #[doc(hidden)]
-pub use self::durable::methods::{DurableDispatch, check_event};
+pub use self::durable::methods::{DurableDispatch, EventType};
 pub use self::durable::methods::{DurableInterface, DurableMethods, Implements};
 #[doc(hidden)]
 pub use self::durable::reference::events_by;
@@ -106,6 +106,7 @@ pub use self::when::When;
 #[doc(hidden)]
 pub mod __private {
     pub use crate::compat::{AFTER_REFUSAL, MARK, POSTPONED, Request};
+    pub use crate::events::{oldest_events, seen_events};
     pub use crate::hints::{Hint, HintTopics, NewEvents, Received};
     pub use crate::home::{Cluster, Holder};
     pub use crate::inbox::{Inbox, Tenure};

@@ -3,6 +3,8 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use umbel_actors::methods::Deduplicates;
+use umbel_shapes::shape::Type;
+use umbel_shapes::trace;
 
 use super::answer::{Answerer, Json};
 use super::turn::Turn;
@@ -50,7 +52,7 @@ pub trait DurableInterface: Deduplicates {
 )]
 pub trait DurableDispatch<A>: DurableInterface {
     const IS_PURE: bool;
-    const CHECK_STORED_EVENT: fn(&str) -> Result<(), String> = |_| Ok(());
+    const STORED_EVENT: Option<EventType> = None;
 
     fn run_stored(
         actor: &mut A,
@@ -61,9 +63,25 @@ pub trait DurableDispatch<A>: DurableInterface {
     fn is_reader(message: &Self::Stored) -> bool;
 }
 
-/// Checks that the readers of the type `E` can decode an event.
+/// The type of the option `event`.
 #[doc(hidden)]
-pub fn check_event<E: DeserializeOwned>(json: &str) -> Result<(), String> {
+#[derive(Clone, Copy)]
+pub struct EventType {
+    pub(crate) check: fn(&str) -> Result<(), String>,
+    /// The function that returns its shape.
+    pub trace: fn() -> Type,
+}
+
+impl EventType {
+    /// Describes `E`.
+    #[must_use]
+    pub const fn of<E: DeserializeOwned>() -> Self {
+        Self { check: check_event::<E>, trace: trace::json::<E> }
+    }
+}
+
+/// Checks that the readers of the type `E` can decode an event.
+fn check_event<E: DeserializeOwned>(json: &str) -> Result<(), String> {
     let name = std::any::type_name::<E>();
     let event = serde_json::from_str::<E>(json);
     event

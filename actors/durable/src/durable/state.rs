@@ -23,6 +23,9 @@ pub(crate) trait AnyState {
 
     /// Returns [`Durable::SHARES_STATE`].
     fn is_shared(&self) -> bool;
+
+    /// Returns [`Durable::STORES_DEFAULT`].
+    fn stores_default(&self) -> bool;
 }
 
 impl<A: Durable> AnyState for A {
@@ -40,6 +43,10 @@ impl<A: Durable> AnyState for A {
 
     fn is_shared(&self) -> bool {
         A::SHARES_STATE
+    }
+
+    fn stores_default(&self) -> bool {
+        A::STORES_DEFAULT
     }
 }
 
@@ -81,6 +88,7 @@ pub(crate) fn change(
         Some(before) => {
             before.format == state.format && json::unmarked(&before.json) == &*state.json
         }
+        None if actor.stores_default() => false,
         None => actor.encode_default(unknown).is_ok_and(|it| it == state),
     };
     if is_same {

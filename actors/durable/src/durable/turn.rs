@@ -181,7 +181,8 @@ impl<A: Durable> Turn<A> {
     ///
     /// With `#[umbel::actor(durable, event = E)]`, the turn fails unless the event decodes as an `E`.
     pub fn record(&mut self, event: &impl Serialize) {
-        let event = json::encode("event", event).and_then(|it| A::__CHECK_EVENT(&it).map(|()| it));
+        let check = |json: &str| A::__EVENT.map_or(Ok(()), |of| (of.check)(json));
+        let event = json::encode("event", event).and_then(|it| check(&it).map(|()| it));
         let event = self.record.accept(event, |it| it.len());
         self.record.effects.events.extend(event);
     }

@@ -18,6 +18,9 @@ use super::options::Options;
 use super::spelling::{self, Host};
 use super::streams;
 
+/// The constants and functions of a durable actor's block that belong in `impl Durable`.
+const OF_DURABLE: &[&str] = &["FORMAT", "SHARES_STATE", "STORES_DEFAULT", "upgrade"];
+
 pub(super) struct Block {
     pub(super) form: Form,
     pub(super) options: Options,
@@ -34,7 +37,7 @@ pub(super) struct Block {
     pub(super) host: Option<Host>,
     /// The constant `STOPS_WITH_LAST_ADDRESS`, which belongs in `impl Actor`.
     pub(super) constant: Option<ImplItem>,
-    /// The constants `FORMAT` and `SHARES_STATE`, and the function `upgrade`, which belong in `impl Durable`.
+    /// The items in [`OF_DURABLE`].
     pub(super) of_durable: Vec<ImplItem>,
 }
 
@@ -127,8 +130,7 @@ impl Block {
                 }
                 ImplItem::Const(ImplItemConst { vis, ident, .. })
                 | ImplItem::Fn(ImplItemFn { vis, sig: Signature { ident, .. }, .. })
-                    if is_of_durable
-                        && (ident == "FORMAT" || ident == "SHARES_STATE" || ident == "upgrade") =>
+                    if is_of_durable && OF_DURABLE.iter().any(|name| *ident == name) =>
                 {
                     *vis = Visibility::Inherited;
                     block.of_durable.push(member);

@@ -19,7 +19,8 @@ struct Dispatch {
     run: TokenStream,
     /// Whether `message` only reads.
     is_reader: TokenStream,
-    check_event: Option<TokenStream>,
+    /// An `Option<EventType>`, unless it is the default.
+    event: Option<TokenStream>,
 }
 
 pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
@@ -68,10 +69,10 @@ fn events(block: &Block, event: &Type) -> TokenStream {
     }
 }
 
-/// Returns the constant that checks each recorded event, if there is a check.
-fn check_constant(name: TokenStream, check: Option<TokenStream>) -> Option<TokenStream> {
-    let result = quote!(::core::result::Result<(), ::std::string::String>);
-    check.map(|check| quote!(const #name: fn(&::core::primitive::str) -> #result = #check;))
+/// Returns the constant with the type of the recorded events, unless it has its default.
+fn event_constant(name: TokenStream, event: Option<TokenStream>) -> Option<TokenStream> {
+    let of = quote!(::core::option::Option<::umbel::durable::EventType>);
+    event.map(|event| quote!(const #name: #of = #event;))
 }
 
 /// Returns the enum of the stored messages, and the way from a call to it.
@@ -157,11 +158,9 @@ fn dispatch(block: &Block, owner: &TokenStream) -> Dispatch {
     Dispatch {
         message: quote!(#stored),
         is_pure: quote!(#is_pure),
-        check_event: block
-            .options
-            .event
-            .as_ref()
-            .map(|it| quote!(::umbel::durable::check_event::<#it>)),
+        event: block.options.event.as_ref().map(
+            |it| quote!(::core::option::Option::Some(::umbel::durable::EventType::of::<#it>())),
+        ),
         run: quote!(match message { #(#runs)* }),
         is_reader: quote!(match *message { #(#readers)* }),
     }
@@ -170,15 +169,15 @@ fn dispatch(block: &Block, owner: &TokenStream) -> Dispatch {
 /// Returns the dispatch of a trait. An `impl` of it does not know the marks, or the methods with defaults.
 fn of_trait(block: &Block) -> TokenStream {
     let Block { subject, ident, .. } = block;
-    let Dispatch { message, is_pure, run, is_reader, check_event } =
+    let Dispatch { message, is_pure, run, is_reader, event } =
         dispatch(block, &quote!(<__T as #ident>));
-    let check_event = check_constant(quote!(CHECK_STORED_EVENT), check_event);
+    let event = event_constant(quote!(STORED_EVENT), event);
     let (durable, quiet) = (quote!(::umbel::durable), quiet());
     quote_spanned! {ident.span()=>
         #quiet
         impl<__T: #ident + #durable::Durable> #durable::DurableDispatch<__T> for #subject {
             const IS_PURE: bool = #is_pure;
-            #check_event
+            #event
 
             async fn run_stored(
                 actor: &mut __T,
@@ -202,7 +201,7 @@ fn of_implementation(block: &Block, actor: &Type) -> TokenStream {
     let dispatch = Dispatch {
         message: quote_spanned!(span=> <#subject as ::umbel::durable::DurableInterface>::Stored),
         is_pure: quote_spanned!(span=> #of_trait::IS_PURE),
-        check_event: Some(quote_spanned!(span=> #of_trait::CHECK_STORED_EVENT)),
+        event: Some(quote_spanned!(span=> #of_trait::STORED_EVENT)),
         run: quote_spanned!(span=> #of_trait::run_stored(actor, message, context).await),
         is_reader: quote_spanned!(span=> #of_trait::is_reader(message)),
     };
@@ -218,8 +217,8 @@ fn of_implementation(block: &Block, actor: &Type) -> TokenStream {
 }
 
 fn as_durable(block: &Block, actor: &Type, dispatch: Dispatch) -> TokenStream {
-    let Dispatch { message, is_pure, run, is_reader, check_event } = dispatch;
-    let check_event = check_constant(quote!(__CHECK_EVENT), check_event);
+    let Dispatch { message, is_pure, run, is_reader, event } = dispatch;
+    let event = event_constant(quote!(__EVENT), event);
     let (name, of_durable) = (block.name(), &block.of_durable);
     let (durable, quiet) = (quote!(::umbel::durable), quiet());
     let state = advice::state(block, actor);
@@ -233,7 +232,7 @@ fn as_durable(block: &Block, actor: &Type, dispatch: Dispatch) -> TokenStream {
             type Message = #message;
             type Answer = #durable::Json;
             #(#of_durable)*
-            #check_event
+            #event
 
             async fn handle(
                 &mut self,
