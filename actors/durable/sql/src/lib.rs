@@ -43,5 +43,8 @@ pub use self::store::SqlStore;
 #[doc(hidden)]
 pub mod __private_sql {
     pub use crate::projection::follower::{Apply, Follower};
+    pub use crate::projection::goal::{Goal, Standing};
+    pub use crate::projection::place::EventPlace;
+    pub use crate::projection::skip::Skip;
     pub use crate::subscription::Subscription;
 }

@@ -1,6 +1,9 @@
 //! Projections: tables of the program that follow the events of a kind.
 
 pub(crate) mod follower;
+pub(crate) mod goal;
+pub(crate) mod place;
+pub(crate) mod skip;
 mod target;
 
 use std::time::Duration;
@@ -12,9 +15,10 @@ use umbel_database::__private::has_ended_early;
 use umbel_database::sqlx::{self, AnyConnection, PgConnection, PgPool};
 use umbel_database::{AcquireError, OperationError};
 use umbel_derive::DebugAsDisplay;
-use umbel_durable::__private::reason;
+use umbel_durable::__private::{oldest_events, reason};
 use umbel_durable::{Cursor, Durable, EventsError, Failure, KEY_BYTES_MAX, Page, StoreError};
 
+use self::place::EventPlace;
 use self::target::{Native, Target};
 use crate::calls::Sql;
 use crate::error;
@@ -30,7 +34,7 @@ const PAGE_TIME: Duration = Duration::from_millis(250);
 /// The pauses after failures.
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(50), Duration::from_secs(4));
 
-/// The number of failures in a row after which a projection stops.
+/// The number of failures in a row after which [`SqlStore::follow`] returns.
 const ATTEMPTS: u32 = 8;
 
 const LOAD: &str =
@@ -83,6 +87,10 @@ struct Progress {
     projected: Projected,
     /// The number of events that fit into [`PAGE_TIME`], or 0 if that is unknown.
     events_max: usize,
+    /// True if a page that fails is halved until one event is left, which the error then names.
+    narrows: bool,
+    /// The number of the oldest events among which a failure is sought, or 0. Each page takes half of them.
+    suspects: usize,
     /// True if operators should expect the projection to keep up.
     follows: bool,
     /// The stored cursor, as it was last read.
@@ -223,21 +231,29 @@ impl SqlStore {
     ) -> ProjectError {
         let mut progress = Progress { follows: true, ..Progress::default() };
         loop {
-            match self.follow_once(target, (kind, name), &mut apply, &mut progress).await {
+            let step = self.follow_once(target, (kind, name), &mut apply, &mut progress, ATTEMPTS);
+            match step.await {
                 Ok(Duration::ZERO) => {}
                 Ok(pause) => sleep(pause).await,
-                Err(why) => return why,
+                Err(why) if target.is_closed() => return why,
+                Err(why) => {
+                    tracing::error!(kind, name, %why, "a projection has stopped");
+                    return why;
+                }
             }
         }
     }
 
-    /// Tries the next page. Returns the pause before the next try, or the error that stops the projection.
+    /// Tries the next page. Returns the pause before the next try, or the error of a projection that is stalled.
+    ///
+    /// A page stalls the projection when it has failed `attempts` times in a row. The error is stored with the cursor.
     async fn follow_once<C>(
         &self,
         target: &impl Target<C>,
         (kind, name): (&str, &str),
         apply: &mut impl AsyncFnMut(&mut C, &Page) -> Result<(), Failure>,
         progress: &mut Progress,
+        attempts: u32,
     ) -> Result<Duration, ProjectError> {
         let outcome = self.advance(target, (kind, name), apply, progress).await;
         let Progress { failures, outages, cursor, .. } = progress;
@@ -255,13 +271,13 @@ impl SqlStore {
                 (*failures, *outages) = (0, outages.saturating_add(1));
                 Ok(PAUSES.ceiling(*outages))
             }
-            Err(ProjectError::Failed(why)) if *failures + 1 < ATTEMPTS => {
+            Err(ProjectError::Failed(why)) if *failures < attempts - 1 => {
                 tracing::warn!(kind, name, %why, "a projection has failed, and tries again");
                 *failures += 1;
                 Ok(PAUSES.ceiling(*failures))
             }
             Err(why) => {
-                tracing::error!(kind, name, %why, "a projection has stopped");
+                *failures = failures.saturating_add(1);
                 if !matches!(why, ProjectError::Name) {
                     // Without the mark, operators still see that the projection falls behind.
                     let _ = self.mark((kind, name), cursor, &why.to_string()).await;
@@ -285,7 +301,7 @@ impl SqlStore {
         let Some(Step { page, advance }) = self.next_step((kind, name), progress).await? else {
             return Ok(false);
         };
-        let Progress { projected, events_max, .. } = progress;
+        let Progress { projected, events_max, narrows, suspects, .. } = progress;
         let mut has_page = false;
         let applied = target.transact(async |connection| {
             // The cursor moves first, so a competing node waits here and never runs its closure.
@@ -295,7 +311,7 @@ impl SqlStore {
                 .map_err(OperationError::Failed)?;
             has_page = moved == 1;
             if has_page {
-                // A page that fails or is too slow is followed by the smallest one.
+                // A page that fails or is too slow is followed by a smaller one.
                 *events_max = 0;
                 let began = Instant::now();
                 apply(connection, &page).await.map_err(Undone::Closure)?;
@@ -304,12 +320,12 @@ impl SqlStore {
             }
             Ok(())
         });
-        match applied.await {
-            Ok(()) => {}
-            Err(Undone::Closure(why)) => return Err(ProjectError::Failed(why)),
+        let failure = match applied.await {
+            Ok(()) => None,
+            Err(Undone::Closure(why)) => Some(why),
             // A savepoint of the closure has ended the transaction, which is no outage to wait for.
             Err(Undone::Database(OperationError::Unknown(why))) if has_ended_early(&why) => {
-                return Err(ProjectError::Failed(why.into()));
+                Some(Failure::from(why))
             }
             // The program's pool leads to other tables.
             Err(Undone::Database(OperationError::Failed(why @ sqlx::Error::Configuration(_)))) => {
@@ -319,10 +335,28 @@ impl SqlStore {
             Err(Undone::Database(why))
                 if has_page && !matches!(why, OperationError::Unknown(_)) =>
             {
-                return Err(ProjectError::Failed(why.into()));
+                Some(Failure::from(why))
             }
             Err(Undone::Database(why)) => return Err(error::of_operation(why).into()),
+        };
+        if let Some(why) = failure {
+            if !*narrows {
+                return Err(ProjectError::Failed(why));
+            }
+            *suspects = page.events.len().max(1);
+            return match EventPlace::of_only_event(&page) {
+                Some((place, key)) => {
+                    let why = format!("the event {place} of the actor {key:?} has failed: {why}");
+                    Err(ProjectError::Failed(Failure::new(why)))
+                }
+                None if page.events.is_empty() => Err(ProjectError::Failed(why)),
+                None => {
+                    tracing::debug!(kind, name, %why, "a projection halves a page that has failed");
+                    Ok(true)
+                }
+            };
         }
+        *suspects = suspects.saturating_sub(page.events.len());
         if has_page {
             if page.missed > 0 {
                 let missed = page.missed;
@@ -342,13 +376,12 @@ impl SqlStore {
         check_name(name)?;
         let has_error = self.load((kind, name), progress).await?;
         let stored = progress.cursor.as_str();
-        let cursor: Cursor =
-            serde_json::from_str(stored).map_err(|why| ProjectError::Cursor(why.to_string()))?;
-        let page =
-            cursor.read_up_to(progress.events_max, self, kind).await.map_err(|why| match why {
-                EventsError::Store(why) => ProjectError::Store(why),
-                why => ProjectError::Cursor(why.to_string()),
-            })?;
+        let cursor = decode(stored)?;
+        let page = match progress.suspects {
+            0 => cursor.read_up_to(progress.events_max, self, kind).await,
+            suspects => oldest_events(&cursor, suspects.div_ceil(2), self, kind).await,
+        };
+        let page = page.map_err(unread)?;
         if page.next == cursor {
             // An operator has moved the cursor past the cause.
             if has_error {
@@ -373,6 +406,10 @@ impl SqlStore {
             if let Some(row) = rows.first() {
                 let (followed, errors): (i64, u8) = row.head()?;
                 if followed != 0 || !progress.follows {
+                    // After a skip or the work of another node, the failures were those of another page.
+                    if progress.narrows && row.value() != progress.cursor {
+                        progress.failures = 0;
+                    }
                     row.value().clone_into(&mut progress.cursor);
                     return Ok(errors > 0);
                 }
@@ -398,6 +435,17 @@ impl SqlStore {
 fn check_name(name: &str) -> Result<(), ProjectError> {
     let is_valid = (1..=KEY_BYTES_MAX).contains(&name.len()) && !name.contains('\0');
     if is_valid { Ok(()) } else { Err(ProjectError::Name) }
+}
+
+fn unread(why: EventsError) -> ProjectError {
+    match why {
+        EventsError::Store(why) => ProjectError::Store(why),
+        why => ProjectError::Cursor(why.to_string()),
+    }
+}
+
+fn decode(cursor: &str) -> Result<Cursor, ProjectError> {
+    serde_json::from_str(cursor).map_err(|why| ProjectError::Cursor(why.to_string()))
 }
 
 fn encode(cursor: &Cursor) -> Argument {

@@ -7,16 +7,21 @@ use futures_util::future::BoxFuture;
 use umbel_database::sqlx::AnyConnection;
 use umbel_durable::{Failure, Page};
 
-use super::{Progress, ProjectError, check_name};
+use super::{PAUSES, Progress, ProjectError, check_name};
 use crate::store::SqlStore;
 
-/// A projection that behaves as [`SqlStore::follow`] does.
+/// The number of failures in a row after which a projection counts as stalled. They take a third of a second.
+const ATTEMPTS: u32 = 4;
+
+/// A projection that behaves as [`SqlStore::follow`] does, but names the event that fails, and keeps trying.
 pub struct Follower {
     store: SqlStore,
     kind: &'static str,
     name: String,
     function: Function,
     progress: Progress,
+    /// The cursor of the stall that was logged, so that further tries add no line.
+    logged: Option<String>,
 }
 
 /// The function of a projection.
@@ -45,22 +50,47 @@ impl Follower {
         apply: Arc<dyn Apply>,
     ) -> Result<Self, ProjectError> {
         check_name(name)?;
-        let progress = Progress { follows: true, ..Progress::default() };
-        Ok(Self { store, kind, name: name.to_owned(), function: Function(apply), progress })
+        let progress = Progress { follows: true, narrows: true, ..Progress::default() };
+        Ok(Self {
+            store,
+            kind,
+            name: name.to_owned(),
+            function: Function(apply),
+            progress,
+            logged: None,
+        })
+    }
+
+    /// Returns whether the last step has failed, so that its pause should not be cut short.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.progress.failures > 0 || self.progress.outages > 0
     }
 
     /// Tries the next page, and returns the pause before the next step. Cancelling it undoes the page.
     ///
     /// # Errors
-    /// Returns the error with which [`SqlStore::follow`] would end.
+    /// Returns an error only if the database was closed.
     pub fn step(&mut self) -> BoxFuture<'_, Result<Duration, ProjectError>> {
         let function = self.function.clone();
         let mut apply = async move |connection: &mut AnyConnection, page: &Page| {
             function.call(connection, page).await
         };
         Box::pin(async move {
-            let Self { store, kind, name, progress, .. } = self;
-            store.follow_once(&*store, (kind, name), &mut apply, progress).await
+            let Self { store, kind, name, progress, logged, .. } = self;
+            let step =
+                store.follow_once(&*store, (kind, name), &mut apply, progress, ATTEMPTS).await;
+            match step {
+                Err(why) if !store.database().is_closed() => {
+                    if logged.as_ref() != Some(&progress.cursor) {
+                        *logged = Some(progress.cursor.clone());
+                        let (kind, name) = (*kind, name.as_str());
+                        tracing::error!(kind, name, %why, "a projection is stalled, and keeps trying");
+                    }
+                    Ok(PAUSES.ceiling(progress.failures))
+                }
+                step => step,
+            }
         })
     }
 }
