@@ -21,9 +21,11 @@ pub enum CopyError {
     /// The source is missing, in use or damaged, or has no store that this release knows.
     #[error("cannot read the source: {0}")]
     Source(String),
-    /// The source has these objects beside the store, and [`only_store`](crate::CopyOptions::only_store) is not set.
+    /// The source has these objects beside the store, and the program's migrations have not created them in the target.
+    /// Run those, or set [`leave_out`](crate::CopyOptions::leave_out) or [`only_store`](crate::CopyOptions::only_store).
     #[error(
-        "the copy would leave out your own {}; projections keep their cursors, and do not fill their tables again",
+        "the copy would leave out your own {}; projections keep their cursors, and do not fill their tables again; \
+         run the program's migrations on the target first, as `AppBuilder::migrate` does",
         .0.join(", ")
     )]
     OwnObjects(Vec<String>),
@@ -43,6 +45,14 @@ pub enum CopyError {
         "the commit was not confirmed: {0}; copy again, and if the target then has rows, it is complete"
     )]
     Unknown(String),
+    /// This module has run other migrations on the target than on the source.
+    #[error(
+        "module '{0}' has other migrations in the target than in the source; migrate both with the same program"
+    )]
+    Migrations(String),
+    /// These tables of your own have rows in the target, and [`replace`](crate::CopyOptions::replace) lacks one of them.
+    #[error("the target already has rows in your own {}, which the copy would have to replace", .0.join(", "))]
+    OwnRows(Vec<String>),
 }
 
 impl CopyError {

@@ -78,7 +78,7 @@ impl Source {
             let query = format!("SELECT name FROM pragma_table_xinfo('{name}')");
             let (columns, added) = self.partition(&mut model, &query).await?;
             others.extend(added.iter().map(|it| format!("column {name}.{it}")));
-            tables.push(Table { name, columns });
+            tables.push(Table { name, columns, omitted_kind: None });
         }
         Ok((tables, others))
     }
@@ -99,10 +99,13 @@ impl Source {
             > 0)
     }
 
-    /// Returns the greatest number that any mail has had.
-    pub(super) async fn last_mail(&mut self) -> Result<i64, CopyError> {
-        self.number("SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'umbel_mail'")
+    /// Returns the greatest number that `AUTOINCREMENT` has given to a row of a table, or 0.
+    pub(super) async fn last_number(&mut self, table: &str) -> Result<i64, CopyError> {
+        sqlx::query_scalar("SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = $1")
+            .bind(table.to_owned())
+            .fetch_one(&mut self.connection)
             .await
+            .map_err(CopyError::unreadable)
     }
 
     async fn number(&mut self, query: &'static str) -> Result<i64, CopyError> {

@@ -10,13 +10,15 @@ use super::error::CopyError;
 use crate::statement::{Argument, Route};
 
 /// The size in memory at which a batch of rows is sent.
-const BATCH_BYTES: usize = 1 << 20;
+pub(super) const BATCH_BYTES: usize = 1 << 20;
 
 /// A table of the store.
 pub(super) struct Table {
     pub(super) name: String,
     /// The columns that the source has. A source of an earlier release may lack some, or all.
     pub(super) columns: Vec<String>,
+    /// The kind whose rows are not copied.
+    pub(super) omitted_kind: Option<&'static str>,
 }
 
 /// The number of rows and the sum of their hashes. The order of the rows does not matter, so no database sorts them.
@@ -68,17 +70,14 @@ impl Table {
         target: &mut AnyConnection,
         expected: Checksum,
     ) -> Result<u64, CopyError> {
-        let mut found = Checksum::default();
-        let mut rows = target.fetch(self.select());
-        while let Some(row) = rows.try_next().await.map_err(CopyError::target)? {
-            found.add(&values(&row).map_err(CopyError::target)?);
-        }
-        if found == expected { Ok(found.rows) } else { Err(CopyError::Differs(self.name.clone())) }
+        expected.verify(target, self.select(), &self.name).await
     }
 
     fn select(&self) -> AssertSqlSafe<String> {
         let values: Vec<_> = self.columns.iter().map(|it| format!("CAST({it} AS TEXT)")).collect();
-        AssertSqlSafe(format!("SELECT {} FROM {}", values.join(", "), self.name))
+        let filter =
+            self.omitted_kind.map(|it| format!(" WHERE kind <> '{it}'")).unwrap_or_default();
+        AssertSqlSafe(format!("SELECT {} FROM {}{filter}", values.join(", "), self.name))
     }
 
     /// Returns the statement that inserts a JSON list of rows.
@@ -98,7 +97,22 @@ impl Table {
 }
 
 impl Checksum {
-    fn add(&mut self, values: &[Option<String>]) {
+    /// Compares the rows of a query with this checksum, and returns their number.
+    pub(super) async fn verify(
+        self,
+        target: &mut AnyConnection,
+        select: AssertSqlSafe<String>,
+        table: &str,
+    ) -> Result<u64, CopyError> {
+        let mut found = Self::default();
+        let mut rows = target.fetch(select);
+        while let Some(row) = rows.try_next().await.map_err(CopyError::target)? {
+            found.add(&values(&row).map_err(CopyError::target)?);
+        }
+        if found == self { Ok(found.rows) } else { Err(CopyError::Differs(table.to_owned())) }
+    }
+
+    pub(super) fn add(&mut self, values: &[Option<String>]) {
         let mut hasher = DefaultHasher::new();
         values.hash(&mut hasher);
         self.rows += 1;
@@ -106,8 +120,24 @@ impl Checksum {
     }
 }
 
-fn values(row: &AnyRow) -> Result<Vec<Option<String>>, sqlx::Error> {
+pub(super) fn values(row: &AnyRow) -> Result<Vec<Option<String>>, sqlx::Error> {
     (0..row.len()).map(|at| row.try_get(at)).collect()
+}
+
+/// Returns the rows of a query with `N` columns of text.
+pub(super) async fn records<const N: usize>(
+    connection: &mut AnyConnection,
+    query: &str,
+) -> Result<Vec<[String; N]>, sqlx::Error> {
+    let mut records = Vec::new();
+    for row in connection.fetch_all(AssertSqlSafe(query)).await? {
+        let mut record = [const { String::new() }; N];
+        for (at, field) in record.iter_mut().enumerate() {
+            *field = row.try_get(at)?;
+        }
+        records.push(record);
+    }
+    Ok(records)
 }
 
 /// Returns the first column of a query.
