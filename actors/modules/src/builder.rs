@@ -364,6 +364,26 @@ impl Plan {
     }
 }
 
+/// Returns each module of a plan that has migrations, with those, in the order of the start.
+#[cfg(feature = "database")]
+#[must_use]
+pub fn migrations(plan: &Plan) -> Vec<(String, Vec<umbel_database::Migration>)> {
+    let modules = plan.modules.iter().filter(|(_, it)| !it.migrations().is_empty());
+    modules.map(|(name, it)| (name.clone(), it.migrations().to_vec())).collect()
+}
+
+/// Starts the runtime of a plan without its servers. Calls `on_register` of each module, and loads none of them.
+///
+/// # Errors
+/// Returns the error of the start, or that of the first module.
+pub async fn register_only(plan: Plan) -> Result<(), StartRuntimeError> {
+    let parts = plan.parts;
+    #[cfg(feature = "http")]
+    let parts = Parts { http: HttpParts::default(), ..parts };
+    let runtime = Runtime::start(parts, &plan.handle, Vec::new()).await?;
+    Ok(runtime.register_only(plan.modules)?)
+}
+
 impl fmt::Debug for RuntimeBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RuntimeBuilder")

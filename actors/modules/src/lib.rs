@@ -148,6 +148,9 @@ mod view;
 
 #[doc(hidden)]
 pub mod __private {
+    #[cfg(feature = "database")]
+    pub use crate::builder::migrations;
+    pub use crate::builder::register_only;
     pub use crate::config::{AppSection, ClusterSection, Mode, ObserveSection};
     pub use crate::options::SHUTDOWN_DELAY;
     pub use crate::part::Part;

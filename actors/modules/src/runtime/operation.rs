@@ -298,7 +298,7 @@ impl Shared {
 
     /// Creates an instance of a module. Its event handlers take over the subscriptions of the instance
     /// `before`.
-    fn prepare(
+    pub(super) fn prepare(
         &self,
         new_module: SharedModule,
         generation: u64,

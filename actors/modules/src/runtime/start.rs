@@ -14,6 +14,7 @@ use umbel_services::ServiceManager;
 use super::Runtime;
 #[cfg(feature = "http")]
 use super::http::Http;
+use super::loaded::Loaded;
 use super::operation::RETRY_MIN;
 use super::parts::Parts;
 use super::shared::Shared;
@@ -129,6 +130,21 @@ impl Runtime {
         #[cfg(feature = "http")]
         shared.http.routes().set_incomplete(false);
         Ok(starting.finish())
+    }
+
+    /// Registers these modules in a runtime that has none, and drops them again.
+    pub(crate) fn register_only(
+        &self,
+        modules: Vec<(String, SharedModule)>,
+    ) -> Result<(), LoadError> {
+        let Shared { table, .. } = &*self.shared;
+        // A module can read the offers of those in the table.
+        let outcome = modules.into_iter().try_for_each(|(name, module)| {
+            table.push(&Loaded::new(name, self.shared.prepare(module, 1, None)?));
+            Ok(())
+        });
+        table.clear();
+        outcome
     }
 }
 
