@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::mem::{replace, take};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,8 +11,9 @@ use umbel_modules::{
 };
 
 use crate::app::App;
+use crate::error::AppError;
 use crate::own_module::OwnModule;
-use crate::settings::Place;
+use crate::settings::{Place, Settings};
 
 /// The parts of an [`App`]. Return it from a function, so that `main`, tests and simulations start the same application.
 ///
@@ -24,6 +26,9 @@ pub struct AppBuilder {
     /// Single settings, as variables.
     pub(crate) forced: BTreeMap<String, String>,
     pub(crate) runtime: Vec<RuntimeChange>,
+    /// The changes that the catalog lets pass.
+    #[cfg(feature = "durable")]
+    pub(crate) accepted: std::collections::BTreeSet<String>,
     #[cfg(feature = "ownership")]
     pub(crate) node: crate::node::NodePlan,
 }
@@ -39,6 +44,8 @@ impl App {
             config: None,
             forced: BTreeMap::new(),
             runtime: Vec::new(),
+            #[cfg(feature = "durable")]
+            accepted: Default::default(),
             #[cfg(feature = "ownership")]
             node: crate::node::NodePlan::default(),
         }
@@ -94,6 +101,18 @@ impl AppBuilder {
     ) -> Self {
         self.runtime.push(Box::new(change));
         self
+    }
+}
+
+impl AppBuilder {
+    /// Reads and checks the settings. The builder keeps only its parts.
+    pub(crate) fn take_settings(&mut self) -> Result<Settings, AppError> {
+        let place = replace(&mut self.place, Place::Process);
+        let forced = take(&mut self.forced).into_iter().collect();
+        let settings = Settings::new(self.own.name.clone(), place, self.config.take(), forced)?;
+        #[cfg(feature = "durable")]
+        let settings = Settings { accepted: take(&mut self.accepted), ..settings };
+        Ok(settings)
     }
 }
 

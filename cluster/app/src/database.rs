@@ -1,5 +1,8 @@
 //! The database of an application, and the store of durable actors in it.
 
+#[cfg(any(feature = "durable", feature = "cluster-agents"))]
+mod default_file;
+
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
@@ -25,7 +28,7 @@ impl App {
         &self.0.data.database
     }
 
-    /// Fails if the deployment has no database.
+    /// Fails if the deployment has no database, and warns if a deploy may lose it. Each part that stores data calls this.
     #[cfg(any(feature = "durable", feature = "cluster-agents"))]
     pub(crate) fn require_database(&self) -> Result<(), umbel_modules::Failure> {
         if self.0.data.is_absent {
@@ -33,6 +36,7 @@ impl App {
                 "it needs a database, and this cluster has none: set DATABASE_URL",
             ));
         }
+        default_file::warn(self);
         Ok(())
     }
 }

@@ -13,6 +13,7 @@ use umbel_modules::__private::Part;
 use umbel_modules::{Failure, ModuleContext, Registration};
 
 use crate::app::App;
+use crate::catalog::{self, Comparison, Entry};
 use crate::database::Data;
 use crate::error::AppError;
 use crate::settings::{Deployment, Settings};
@@ -69,6 +70,7 @@ impl Data {
 struct DurablePart {
     app: App,
     context: ModuleContext,
+    comparison: Comparison,
     name: &'static str,
     options: Options,
     resources: Arc<Resources>,
@@ -86,19 +88,22 @@ pub(crate) fn register<A: Durable>(
     module: &mut Registration,
     options: Options,
 ) -> Result<(), Failure> {
-    register_as::<A>(module, A::KIND, options)
+    register_as::<A>(module, A::KIND, Entry::kind::<A>(), options)
 }
 
 /// Does the same under another name than that of the type.
 pub(crate) fn register_as<A: Durable>(
     module: &mut Registration,
     name: &'static str,
+    entry: Entry,
     options: Options,
 ) -> Result<(), Failure> {
     let context = module.context().clone();
     let app = App::of(&context)?;
     app.require_database()?;
+    catalog::declare(&app, &context, entry);
     module.part(Arc::new(DurablePart {
+        comparison: Comparison::of(&app, &context),
         app,
         resources: context.local(),
         context,
@@ -141,7 +146,14 @@ impl Part for DurablePart {
     }
 
     fn start(&self) -> BoxFuture<'_, Result<(), Failure>> {
-        Box::pin(async { self.kind().start().await.map_err(|why| Failure::new(why.to_string())) })
+        Box::pin(async {
+            self.comparison.before_start().await?;
+            self.kind().start().await.map_err(|why| Failure::new(why.to_string()))
+        })
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(self.comparison.before_work())
     }
 
     fn serve(&self) -> BoxFuture<'_, ()> {

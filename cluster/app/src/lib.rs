@@ -20,6 +20,8 @@
 mod agents;
 mod app;
 mod builder;
+#[cfg(feature = "durable")]
+mod catalog;
 mod closing;
 #[cfg(all(feature = "code", target_os = "linux"))]
 mod code;
@@ -34,6 +36,8 @@ mod http;
 mod log;
 #[cfg(all(feature = "database", feature = "ownership"))]
 mod members;
+#[cfg(feature = "database")]
+mod migrate;
 #[cfg(feature = "ownership")]
 mod node;
 mod own_module;
@@ -54,7 +58,7 @@ pub use app::App;
 pub use builder::AppBuilder;
 pub use error::AppError;
 #[cfg(feature = "durable")]
-pub use projections::Projection;
+pub use projections::{CaughtUpError, Projection};
 pub use register::Register;
 #[cfg(feature = "durable")]
 pub use stored::{Delivery, Publish, StoredEvent};

@@ -237,8 +237,12 @@ pub(crate) async fn start_ownership(
     progress.begin(|| "its lease".to_owned());
     let is_alone = settings.deployment == Deployment::Alone;
     let mut voters = settings.cluster.voters.clone();
+    #[cfg(feature = "durable")]
+    let has_log = settings.has_postgres() || settings.checked.is_some();
+    #[cfg(not(feature = "durable"))]
+    let has_log = false;
     // The lock on a disk proves that the previous process has ended, so a restart waits for no lease.
-    if is_alone && !(cfg!(feature = "durable") && settings.has_postgres()) {
+    if is_alone && !has_log {
         voters.push(process.node.id().name.to_string());
     }
     let builder = settings.ownership(&process.node);

@@ -1,5 +1,7 @@
 //! Projections that a module owns.
 
+mod handle;
+
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 use umbel_actors::System;
 use umbel_database::sqlx::AnyConnection;
@@ -21,7 +23,11 @@ use umbel_modules::__private::Part;
 use umbel_modules::Registration;
 use umbel_services::Failure;
 
+pub use self::handle::CaughtUpError;
+use self::handle::Handle;
+pub(crate) use self::handle::allow_waits;
 use crate::app::App;
+use crate::catalog::{self, Comparison, Entry};
 
 /// The pause after a reader could not be prepared.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -81,12 +87,16 @@ struct Plain<P>(P);
 
 /// A projection of one instance of a module. Two instances may run together, as two nodes may.
 struct Owned {
+    app: App,
     system: System,
     store: SqlStore,
     kind: &'static str,
     name: String,
     reader: Arc<dyn Reader>,
+    handle: Arc<Handle>,
+    comparison: Comparison,
     task: Mutex<Option<Task>>,
+    /// Set if the database was closed. After any other error the projection keeps trying, and its module goes on.
     failure: watch::Sender<Option<Failure>>,
 }
 
@@ -104,6 +114,7 @@ pub(crate) fn register<A: Durable>(
     name: &str,
     apply: impl Projection,
 ) -> Result<(), Failure> {
+    catalog::declare(&App::of(module)?, module, Entry::projection(A::KIND, name));
     add(module, A::KIND, name, Arc::new(Plain(apply)))
 }
 
@@ -122,8 +133,11 @@ pub(crate) fn add(
         kind,
         name: name.to_owned(),
         reader,
+        handle: Handle::of(&app, kind, name),
+        comparison: Comparison::of(&app, module),
         task: Mutex::default(),
         failure: watch::Sender::new(None),
+        app,
     });
     owned.follower()?;
     module.system().add_staged(Arc::<Owned>::downgrade(&owned));
@@ -148,7 +162,8 @@ impl Owned {
 
     fn spawn(&self) -> Task {
         let (running, stopped) = oneshot::channel();
-        let following = follow(self.name.clone(), self.follower(), self.reader.clone(), stopped);
+        let (reader, handle) = (self.reader.clone(), self.handle.clone());
+        let following = follow(self.name.clone(), self.follower(), reader, handle, stopped);
         let failure = self.failure.clone();
         let task = tokio::spawn(async move {
             if let Err(why) = following.await {
@@ -164,14 +179,12 @@ async fn follow(
     name: String,
     follower: Result<Follower, ProjectError>,
     reader: Arc<dyn Reader>,
+    handle: Arc<Handle>,
     mut stopped: oneshot::Receiver<()>,
 ) -> Result<(), ProjectError> {
     let mut follower = follower?;
     let mut has_warned = false;
     while let Err(why) = reader.prepare().await {
-        if matches!(why, StoreError::Malformed(_)) {
-            return Err(why.into());
-        }
         if !std::mem::replace(&mut has_warned, true) {
             tracing::warn!(target: "umbel", name, %why, "a projection waits for the database");
         }
@@ -180,10 +193,17 @@ async fn follow(
         }
     }
     loop {
+        // A request that begins to wait during the step may need a further one.
+        let mut wanted = handle.wanted.subscribe();
         let pause = follower.step().await?;
+        handle.stepped.send_replace(());
         reader.after_step().await;
-        if timeout(pause, &mut stopped).await.is_ok() {
-            return Ok(());
+        let is_healthy = !follower.has_failed();
+        tokio::select! {
+            biased;
+            _ = &mut stopped => return Ok(()),
+            _ = wanted.changed(), if is_healthy => {}
+            () = sleep(pause) => {}
         }
     }
 }
@@ -200,6 +220,11 @@ impl Part for Owned {
             }
             Ok(())
         })
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        allow_waits(&self.app);
+        Box::pin(self.comparison.before_work())
     }
 
     fn serve(&self) -> BoxFuture<'_, ()> {

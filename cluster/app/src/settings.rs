@@ -24,6 +24,12 @@ pub(crate) struct Settings {
     pub(crate) config: RuntimeConfig,
     pub(crate) app: AppSection,
     pub(crate) cluster: ClusterSection,
+    /// The changes that the catalog lets pass.
+    #[cfg(feature = "durable")]
+    pub(crate) accepted: std::collections::BTreeSet<String>,
+    /// The real database and deployment, if the application only registers its modules for `check_changes`.
+    #[cfg(feature = "durable")]
+    pub(crate) checked: Option<(umbel_database::Database, Deployment)>,
 }
 
 /// The surroundings of an application.
@@ -82,7 +88,18 @@ impl Settings {
             (None, Place::Process) if is_deployed(&config) => Deployment::Alone,
             (None, _) => Deployment::Development,
         };
-        let settings = Self { name, place, deployment, config, app, cluster };
+        let settings = Self {
+            name,
+            place,
+            deployment,
+            config,
+            app,
+            cluster,
+            #[cfg(feature = "durable")]
+            accepted: Default::default(),
+            #[cfg(feature = "durable")]
+            checked: None,
+        };
         #[cfg(feature = "ownership")]
         let settings = settings.for_node()?;
         settings.check().map_err(AppError::start)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
-use umbel_modules::{Runtime, RuntimeBuilder, RuntimeOptions};
+use umbel_modules::{Plan, Runtime, RuntimeBuilder, RuntimeOptions};
 
 use crate::app::{App, ErasedInner, Inner};
 use crate::builder::{AppBuilder, RuntimeChange};
@@ -66,16 +66,11 @@ impl AppBuilder {
 
 /// Starts the node first, so that signals and probes work while the other parts wait.
 async fn start(
-    builder: AppBuilder,
+    mut builder: AppBuilder,
     closing: &Arc<Closing>,
     abandoned: impl Future<Output = ()>,
 ) -> Result<(App, Running), AppError> {
-    let settings = Arc::new(Settings::new(
-        builder.own.name.clone(),
-        builder.place,
-        builder.config,
-        builder.forced.into_iter().collect(),
-    )?);
+    let settings = Arc::new(builder.take_settings()?);
     if let Place::Isolated(folder) = &settings.place {
         std::fs::create_dir_all(folder)
             .map_err(|why| AppError::Start(format!("cannot create {}: {why}", folder.display())))?;
@@ -89,7 +84,12 @@ async fn start(
     let progress = Progress::publish(&process.system);
     let parts = Box::pin(async {
         let app = assemble(&settings, &process, closing, &progress).await?;
-        start_modules(&app, builder.own, builder.runtime, &progress).await?;
+        start_modules(&app, plan(&app, builder.own, builder.runtime)?, &progress).await?;
+        #[cfg(feature = "durable")]
+        {
+            crate::projections::allow_waits(&app);
+            crate::catalog::Catalog::finish(&app).await;
+        }
         Ok(app)
     });
     let started = tokio::select! {
@@ -121,7 +121,7 @@ async fn start(
     not(any(feature = "database", feature = "ownership")),
     expect(unused_variables, reason = "no part waits")
 )]
-async fn assemble(
+pub(crate) async fn assemble(
     settings: &Arc<Settings>,
     process: &Process,
     closing: &Closing,
@@ -142,7 +142,10 @@ async fn assemble(
     let ownership = {
         #[cfg(feature = "durable")]
         let shared_log = |it: umbel_ownership::OwnershipBuilder| {
-            it.shared_log(umbel_cluster_durable::StoreLog::new(data.store.clone()))
+            it.shared_log(match settings.checked {
+                Some(_) => umbel_cluster_durable::StoreLog::new(umbel_durable::MemoryStore::new()),
+                None => umbel_cluster_durable::StoreLog::new(data.store.clone()),
+            })
         };
         #[cfg(not(feature = "durable"))]
         let shared_log = std::convert::identity;
@@ -163,6 +166,11 @@ async fn assemble(
                 "durable actors on PostgreSQL need the feature `ownership` of umbel, which keeps a second process from running them too",
             ));
         }
+    };
+    #[cfg(feature = "durable")]
+    let data = match &settings.checked {
+        Some((database, _)) => crate::database::Data { database: database.clone(), ..data },
+        None => data,
     };
     let inner = Box::new(Inner {
         settings: settings.clone(),
@@ -193,12 +201,12 @@ impl Drop for StatesGuard {
     }
 }
 
-async fn start_modules(
+/// Returns the modules in the order of their start.
+pub(crate) fn plan(
     app: &App,
     mut own: OwnModule,
     changes: Vec<RuntimeChange>,
-    progress: &Progress,
-) -> Result<(), AppError> {
+) -> Result<Plan, AppError> {
     let mut config = app.0.settings.config.clone();
     let mut runtime = runtime_of(app);
     #[cfg(feature = "database")]
@@ -219,6 +227,12 @@ async fn start_modules(
             "module '{module}' needs a database, and this cluster has none: set DATABASE_URL"
         )));
     }
+    #[cfg(feature = "durable")]
+    crate::catalog::Catalog::begin(app, &plan);
+    Ok(plan)
+}
+
+async fn start_modules(app: &App, plan: Plan, progress: &Progress) -> Result<(), AppError> {
     let order: Vec<_> = plan.order().map(str::to_owned).collect();
     let published = app.0.runtime.clone();
     let pending = move || {

@@ -26,7 +26,9 @@ use self::inbox::{Handler, Inbox};
 pub use self::publish::Publish;
 use self::relay::Relay;
 use self::topic::Topic;
+pub(crate) use self::topic::topic_kind;
 use crate::app::App;
+use crate::catalog::Entry;
 use crate::{durable, projections};
 
 /// The default number of events that a handler has at the same time on each node.
@@ -42,26 +44,34 @@ pub(crate) fn register<E: StoredEvent, F: Future<Output = Result<(), Failure>> +
     options: Options,
     handle: impl Fn(E, Delivery) -> F + Send + Sync + 'static,
 ) -> Result<(), Failure> {
-    subscribe(module, Topic::of::<E>(), options, inbox::decoding(handle))
+    let entry = Entry::subscription::<E>(module.name());
+    subscribe(module, Topic::of::<E>(), entry, options, inbox::decoding(handle))
 }
 
 fn subscribe(
     module: &mut Registration,
     topic: Topic,
+    entry: Entry,
     options: Options,
     handle: inbox::Function,
 ) -> Result<(), Failure> {
     let app = App::of(module)?;
     app.require_database()?;
-    let kind = app.state::<Names>().get(format!("events/{}/{}", module.name(), topic.name));
+    let kind = app.state::<Names>().get(inbox_kind(module.name(), topic.name));
     let subscription = Subscription { store: app.store().clone(), source: topic.kind, kind };
     let handler = Handler::new(subscription.clone(), handle);
     durable::register_as::<Inbox>(
         module,
         kind,
+        entry,
         options.or_concurrency(CONCURRENCY).resource(handler),
     )?;
     projections::add(module, topic.kind, kind, Arc::new(Relay::new(app, topic, subscription)))
+}
+
+/// Returns the kind that has the mail of a subscription. It is also the name of its cursor.
+pub(crate) fn inbox_kind(module: &str, topic: &str) -> String {
+    format!("events/{module}/{topic}")
 }
 
 impl Names {

@@ -27,7 +27,7 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 pub(crate) const COUNTED_MAX: usize = 100;
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 50] = [
+pub(crate) const NAMES: [&str; 51] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -71,6 +71,7 @@ pub(crate) const NAMES: [&str; 50] = [
     "move_lost",
     "entities_evicted",
     "entities_dropped",
+    "default_database",
     "database_outage",
     "database_went_back",
     "shards_contested",

@@ -171,7 +171,7 @@ fn under_drawn_faults_each_step_happens_once() {
 }
 
 #[test]
-fn a_projection_that_has_stopped_is_restarted_by_its_module() {
+fn a_projection_that_is_stalled_goes_on_when_its_function_succeeds() {
     check(|world| {
         world
             .apps(1, || shop(Case::FailingProjection))

@@ -14,7 +14,7 @@ use super::entry::{Body, Entry, Trace};
 use super::event::StoredEvent;
 use crate::app::App;
 
-const PREFIX: &[u8] = b"topic/";
+const PREFIX: &str = "topic/";
 const KIND_BYTES_MAX: usize = PREFIX.len() + 64;
 
 /// The pause after a kind has failed to start.
@@ -106,11 +106,16 @@ impl<E> Default for Recorder<E> {
     }
 }
 
+/// Returns the kind that has the events of a topic.
+pub(crate) fn topic_kind(topic: &str) -> String {
+    format!("{PREFIX}{topic}")
+}
+
 /// Returns the name of a topic's kind, followed by spaces. An invalid topic fails the build.
 const fn padded_kind(topic: &[u8]) -> [u8; KIND_BYTES_MAX] {
     let mut kind = [b' '; KIND_BYTES_MAX];
     let (prefix, rest) = kind.split_at_mut(PREFIX.len());
-    prefix.copy_from_slice(PREFIX);
+    prefix.copy_from_slice(PREFIX.as_bytes());
     assert!(!topic.is_empty() && topic.len() <= rest.len(), "a `TOPIC` has 1 to 64 characters");
     let mut at = 0;
     while at < topic.len() {

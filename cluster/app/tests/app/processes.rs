@@ -24,6 +24,13 @@ const PROGRAM: &str = "TEST_APP_PROGRAM";
 /// The variables of a process that follows another on the same database.
 const RESTARTING: &[(&str, &str)] = &[("UMBEL_RUNTIME_CLUSTER__LEASE", SHORT_LEASE)];
 
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Noted(u32);
+
+impl umbel::app::StoredEvent for Noted {
+    const TOPIC: &str = "noted";
+}
+
 struct Stuck;
 
 impl Module for Stuck {
@@ -55,6 +62,14 @@ async fn be_the_child() {
                 let answer = observer.ask(&request.to_string()).await;
                 eprintln!("the answer to {change}: {answer}");
             }
+            app.run().await
+        }
+        "durable" => {
+            let app = app.on_stored_event(|_: Noted, _| async { Ok(()) }).start().await.unwrap();
+            let views = app.system().views();
+            let rules =
+                Vec::from_iter(views.iter().flat_map(|it| it.1.troubles()).map(|it| it.rule));
+            eprintln!("the default file is reported: {}", rules.contains(&"default_database"));
             app.run().await
         }
         "stuck" => app.module(|| Stuck).run().await,
@@ -167,6 +182,22 @@ async fn a_failed_runtime_ends_the_process_with_a_failure() {
     let mut process = Process::start(folder.path(), "failing", &[]);
     process.prints("Err(the modules have failed too often").await;
     assert_eq!(process.status().await, Some(1));
+}
+
+#[tokio::test]
+async fn a_production_process_warns_of_the_default_file_unless_a_variable_names_it() {
+    be_the_child().await;
+    let production = ("UMBEL_RUNTIME_APP__MODE", "production");
+    let folder = tempdir().unwrap();
+    let mut process = Process::start(folder.path(), "durable", &[production]);
+    process.prints("DATABASE_URL is not set").await;
+    assert_eq!(process.prints("the default file is reported: ").await, "true");
+    process.status_after(Signal::KILL).await;
+
+    let variables = [production, ("DATABASE_URL", "sqlite:shop.db")];
+    let mut process = Process::start(folder.path(), "durable", &variables);
+    assert_eq!(process.prints("the default file is reported: ").await, "false");
+    process.status_after(Signal::KILL).await;
 }
 
 #[tokio::test]

@@ -205,7 +205,7 @@ fn projection_stalled(kind: &DurableKind) -> Option<Finding> {
         .about(of, &witnesses(kind))
         .cause(&cause)
         .consequence("Its tables lack the latest events. The actors go on. Events are lost to it only if `keep_events` deletes them first.")
-        .next("Mend the function of the projection, and start a program that calls `SqlStore::follow`.")
+        .next("Mend the function of the projection or its tables, and make sure that a program runs it. To go on without the event that its error names, see `umbel durable skip --help`.")
         .next("If the projection is retired, set `followed` to 0 in its row of the table `umbel_cursor`.");
     Some(stalled.iter().take(EVIDENCE_MAX).fold(finding, |finding, it| {
         let (events, age) = (count(it.behind, "event"), span(it.late_ms));

@@ -1,0 +1,86 @@
+//! The migrations of an application, without its start.
+
+use futures_util::future::BoxFuture;
+use umbel_database::{Database, Migration};
+use umbel_modules::__private::migrations;
+use umbel_modules::Runtime;
+
+use crate::builder::AppBuilder;
+use crate::error::AppError;
+use crate::settings::Settings;
+
+impl AppBuilder {
+    /// Runs the migrations in the configured database, and starts nothing.
+    ///
+    /// It creates the tables of durable actors and of agents' sessions. Then it runs the migrations of the application
+    /// and of each [`module`](Self::module), also of those that the setting `run` leaves to other nodes.
+    ///
+    /// Call it before `umbel durable copy`, which then fills your own tables too.
+    ///
+    /// ```no_run
+    /// use umbel::app::AppError;
+    /// use umbel::database::Migration;
+    /// use umbel::{App, tokio};
+    ///
+    /// const TABLES: &[Migration] = &[Migration::new(1, "sales", "CREATE TABLE sale (cents BIGINT)")];
+    ///
+    /// #[tokio::main]
+    /// async fn main() -> Result<(), AppError> {
+    ///     let shop = App::builder("shop").migrations(TABLES);
+    ///     match std::env::args().nth(1).as_deref() {
+    ///         Some("migrate") => shop.migrate().await,
+    ///         _ => shop.run().await,
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`AppError::Start`] if a setting is wrong, or the database or a migration fails. Earlier migrations stay.
+    pub async fn migrate(self) -> Result<(), AppError> {
+        self.migrating().await
+    }
+
+    /// Returns the work in a box, so that it is compiled here and not in each program that awaits it.
+    fn migrating(self) -> BoxFuture<'static, Result<(), AppError>> {
+        Box::pin(async move {
+            let (settings, modules) = self.into_migrations()?;
+            let Some(config) = settings.database() else {
+                return Err(AppError::start("this cluster has no database: set DATABASE_URL"));
+            };
+            let database = Database::open_with(config.options()).await.map_err(AppError::start)?;
+            let migrated = run(&database, modules).await;
+            let closed = database.close().await.map_err(AppError::start);
+            migrated.and(closed)
+        })
+    }
+
+    /// Returns the settings, and the modules with migrations in the order of their start.
+    fn into_migrations(mut self) -> Result<(Settings, Modules), AppError> {
+        let settings = self.take_settings()?;
+        let own = self.own;
+        let mut config = settings.config.clone();
+        config.run = None;
+        let mut runtime = Runtime::builder(own.name.clone()).config(config);
+        if !own.is_empty() {
+            runtime = runtime.module(move || own.clone());
+        }
+        let runtime = self.runtime.into_iter().fold(runtime, |it, change| change(it));
+        let plan = runtime.build().map_err(AppError::start)?;
+        Ok((settings, migrations(&plan)))
+    }
+}
+
+/// The names of modules, each with its migrations.
+type Modules = Vec<(String, Vec<Migration>)>;
+
+async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
+    // A migration may add an index to a table of the store.
+    #[cfg(feature = "durable")]
+    umbel_durable_sql::SqlStore::new(database.clone()).await.map_err(AppError::start)?;
+    #[cfg(feature = "cluster-agents")]
+    umbel_memory::DatabaseSessions::open(database).await.map_err(AppError::start)?;
+    for (module, migrations) in modules {
+        database.migrate(&module, &migrations).await.map_err(AppError::start)?;
+    }
+    Ok(())
+}
