@@ -1,5 +1,7 @@
 //! `umbel durable`: the durable actors of running nodes, and the copy of a stopped store.
 
+mod skip;
+
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
@@ -13,10 +15,12 @@ use crate::logging;
 
 const COPY_HELP: &str = "\
 Example:
-  umbel durable copy sqlite:shop.db postgres://shop@db.example.org/shop
+  umbel durable copy --new-cluster sqlite:shop.db postgres://shop@db.example.org/shop
 
 Stop all processes that use the file first. Its contents do not change. The target must have no durable actors,
-and gets all rows or none. Put the password in PGPASSWORD or ~/.pgpass, because other users can see arguments.";
+and gets all rows or none. Put the password in PGPASSWORD or ~/.pgpass, because other users can see arguments.
+
+Your own tables are copied too. Run your program's migrations on the target first, as AppBuilder::migrate does.";
 
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -29,6 +33,9 @@ pub(crate) struct DurableArgs {
 
 #[derive(Debug, Subcommand)]
 enum StoreCommand {
+    /// Let a stalled projection go on without the event that fails
+    #[command(after_help = skip::HELP)]
+    Skip(skip::SkipArgs),
     /// Copy a stopped store from SQLite to PostgreSQL, and verify it
     #[command(after_help = COPY_HELP)]
     Copy(CopyArgs),
@@ -43,39 +50,59 @@ struct CopyArgs {
     /// Confirm that you move your own tables, indexes and triggers yourself
     #[arg(long)]
     only_store: bool,
+    /// Do not copy this table, TABLE.COLUMN, index, trigger, view or module's history; can be repeated
+    #[arg(long, value_name = "NAME", conflicts_with = "only_store")]
+    leave_out: Vec<String>,
+    /// Delete the rows that this table of yours has in the target, such as those from a migration; can be repeated
+    #[arg(long, value_name = "TABLE", conflicts_with = "only_store")]
+    replace: Vec<String>,
+    /// Omit the shared log of a development cluster, which would refuse a production process
+    #[arg(long)]
+    new_cluster: bool,
 }
 
 pub(crate) async fn run(args: DurableArgs) -> Result<(), Failure> {
     match args.command {
         None => Ok(args.tool.run(run_directories()).await?),
+        Some(StoreCommand::Skip(args)) => skip::run(args).await,
         Some(StoreCommand::Copy(args)) => copy(args).await,
     }
 }
 
-async fn copy(CopyArgs { from, to, only_store }: CopyArgs) -> Result<(), Failure> {
+async fn copy(args: CopyArgs) -> Result<(), Failure> {
+    let CopyArgs { from, to, only_store, leave_out, replace, new_cluster } = args;
     // sqlx would report the query of each large table as slow.
     logging::start("warn,sqlx::query=error", None)?;
     let mut options = CopyOptions::default();
     options.only_store = only_store;
+    options.leave_out = leave_out;
+    options.replace = replace;
+    options.new_cluster = new_cluster;
     let copied = SqlStore::copy(&from, &to, options).await.map_err(|why| match why {
-        CopyError::OwnObjects(_) => {
-            Failure::new(why.to_string(), "move them yourself, and confirm with --only-store")
-        }
+        CopyError::OwnObjects(_) => Failure::new(
+            why.to_string(),
+            "name each one that you do not need with --leave-out; or move them all yourself, and confirm with --only-store",
+        ),
+        CopyError::OwnRows(_) => Failure::new(
+            why.to_string(),
+            "if only migrations have inserted them, name each table with --replace",
+        ),
         why => Failure::unexpected(why),
     })?;
     let mut out = io::stdout().lock();
     for (table, rows) in &copied.rows {
-        writeln!(out, "{table:<16}{}", count(*rows, "row"))?;
+        writeln!(out, "{table:<15} {}", count(*rows, "row"))?;
     }
     writeln!(out, "The store is copied and verified. Start your program only with the new URL.")?;
     if !copied.left_out.is_empty() {
-        writeln!(out, "Before that, move your own {}.", copied.left_out.join(", "))?;
+        let lead = if only_store { "Before that, move" } else { "The copy has left out" };
+        writeln!(out, "{lead} your own {}.", copied.left_out.join(", "))?;
     }
     if copied.has_shared_log {
         writeln!(
             out,
             "The copy has the shared log of a development cluster, which refuses any other cluster.\n\
-             For a new cluster, see \"Move from SQLite to PostgreSQL\" in the manual."
+             For a new cluster, copy into an empty database with --new-cluster."
         )?;
     }
     Ok(())

@@ -129,6 +129,7 @@ Examples:
   umbel durable inspect order o-17          the state, the reminders and the waiting mail of one actor
   umbel durable pause order o-17            its mail waits until `resume`
   umbel durable purge order o-17            nothing of it stays in the database
+  umbel durable skip URL order sales 17:3   the projection sales goes on without the event that fails
 
 A node that has the database retries and discards if its program allows `Permission::DeadLetters`, and makes
 the other changes if it allows `Permission::Durable`. Messages and states can hold the data of users, so they
