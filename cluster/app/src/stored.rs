@@ -2,6 +2,8 @@
 //!
 //! A publisher sends mail to the kind `topic/TOPIC`, which records it as an event. For each subscribing module, a
 //! projection copies those events as mail to the kind `events/MODULE/TOPIC`, whose turns run the handler.
+//!
+//! An actor that publishes also stores a receipt with the id of that mail. After a purge, the sweeper finds the copies by it.
 
 mod delivery;
 mod entry;
@@ -9,6 +11,7 @@ mod event;
 mod inbox;
 mod publish;
 mod relay;
+mod sweeper;
 mod topic;
 
 use std::collections::BTreeSet;

@@ -23,7 +23,9 @@ const START: &str = "SELECT '[' || s.shard || ',' || coalesce(
         (SELECT min(number) - 1 FROM umbel_event WHERE kind = $1 AND shard = s.shard), s.events) || ']'
     FROM umbel_shard s WHERE s.kind = $1 AND NOT EXISTS (SELECT 1 FROM umbel_cursor WHERE kind = $1 AND name = $2)";
 
-const BEGIN: &str = "INSERT INTO umbel_cursor (kind, name, cursor, missed) VALUES ($1, $2, $3, 0)
+/// The cursor is followed from the start, so that a purge leaves it the events that it has not read.
+const BEGIN: &str =
+    "INSERT INTO umbel_cursor (kind, name, cursor, missed, followed) VALUES ($1, $2, $3, 0, 1)
     ON CONFLICT (kind, name) DO NOTHING";
 
 const ADD_RECEIPT: &str = "INSERT INTO umbel_receipt (kind, key, id, digest, until, answer)

@@ -3,6 +3,7 @@
 use futures_util::future::BoxFuture;
 use umbel_actors::__private::rendezvous::place;
 use umbel_database::sqlx::{self, AnyConnection, PgConnection};
+use umbel_durable::__private::Publication;
 use umbel_durable::{Durable, Letter, Turn};
 
 use super::entry::{Body, NO_KEY, encode};
@@ -13,6 +14,9 @@ use crate::app::App;
 /// The call with which the [`Turn`] of a durable actor publishes a [`StoredEvent`].
 pub trait Publish {
     /// Stores an event with the commit of this turn. The turn fails if the event or its key cannot be stored.
+    ///
+    /// After a [purge](umbel_durable::Actors::purge) of this actor, the subscribers still get the event. It is then
+    /// erased, also from their dead letters.
     fn publish<E: StoredEvent>(&mut self, event: E);
 }
 
@@ -22,13 +26,13 @@ impl<A: Durable> Publish for Turn<A> {
         if let Ok(app) = self.resource::<App>() {
             Topic::of::<E>().run(&app);
         }
-        self.send(letter(&event));
+        Publication::send(self, letter(&event), E::KEEP);
     }
 }
 
 impl App {
     /// Stores an event on a connection to the application's database, so that it commits with the caller's
-    /// transaction. It does not wait for subscribers.
+    /// transaction. It does not wait for subscribers. The event belongs to no actor, so no purge erases it.
     ///
     /// # Errors
     /// Returns the error of the statement, or [`sqlx::Error::Encode`] if the event or its key cannot be stored.

@@ -12,6 +12,7 @@ use umbel_durable::{Durable, Durables, Failure, Options, StartError, Turn};
 
 use super::entry::{Body, Entry, Trace};
 use super::event::StoredEvent;
+use super::sweeper;
 use crate::app::App;
 
 const PREFIX: &str = "topic/";
@@ -43,12 +44,17 @@ impl Topic {
     }
 
     /// Runs the topic's kind in this process, until the process ends. Publishers do so too, so that events expire
-    /// without a subscriber.
+    /// without a subscriber. The first topic also starts the sweeper.
     ///
     /// The kind starts in the background, because the caller may have the only write transaction of SQLite.
     pub(super) fn run(self, app: &App) {
-        if !app.state::<Running>().0.lock().insert(self.name) {
+        let running = app.state::<Running>();
+        let mut topics = running.0.lock();
+        if !topics.insert(self.name) {
             return;
+        }
+        if topics.len() == 1 {
+            sweeper::spawn(app);
         }
         let system = app.system().clone();
         let durables = app.durables().clone();

@@ -352,6 +352,8 @@ macro_rules! on_both {
     )*};
 }
 
+mod purges;
+
 on_both!(
     each_module_handles_each_committed_event_once_on_two_replicas,
     a_dead_letter_blocks_nothing_and_its_late_retry_repeats_no_sql,

@@ -42,8 +42,12 @@ pub(crate) fn script(part: Part) -> &'static str {
                 WHERE kind = $1 AND shard = $2 AND key = $3 AND due = 0 AND n > $7 ORDER BY n",
             "DELETE FROM umbel_mail WHERE n IN (SELECT n FROM v WHERE id BETWEEN $8 AND $9)"
         ),
+        // The receipts of publications, whose ids begin with `$13`, are handed over to the kind `$12`.
         Part::Receipts => script!(
             "SELECT 0, rowid, NULL FROM umbel_receipt INDEXED BY umbel_receipt_id WHERE kind = $1 AND key = $3",
+            "INSERT OR IGNORE INTO umbel_receipt (kind, key, id, digest, until, answer)
+                SELECT $12, r.id, r.id, digest, 0, answer FROM v CROSS JOIN umbel_receipt r
+                WHERE r.rowid = v.n AND instr(r.id, $13) = 1",
             "DELETE FROM umbel_receipt WHERE rowid IN (SELECT n FROM v)"
         ),
         Part::Events => script!(

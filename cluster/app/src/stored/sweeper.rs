@@ -1,0 +1,72 @@
+//! The task that erases the events of purged actors, and deletes the old records of their publishers.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use umbel_actors::System;
+use umbel_durable::StoreError;
+use umbel_durable_sql::__private_sql::Publications;
+
+use crate::app::App;
+
+/// The pause between two searches for purged events.
+const ERASE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause between two searches for old records.
+const EXPIRE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The sweeper of a process. It serves all topics of the database.
+struct Sweeper {
+    system: System,
+    publications: Publications,
+    next_expiry: Instant,
+}
+
+/// Starts the sweeper, which runs until the application shuts down.
+pub(super) fn spawn(app: &App) {
+    let system = app.system().clone();
+    let sweeper = Sweeper {
+        system: system.clone(),
+        publications: Publications(app.store().clone()),
+        next_expiry: Instant::now(),
+    };
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = system.stopped() => {}
+            () = sweeper.run() => {}
+        }
+    });
+}
+
+impl Sweeper {
+    async fn run(mut self) {
+        let mut has_warned = false;
+        sleep(ERASE_INTERVAL).await;
+        while !self.system.is_ending() {
+            let outcome = self.step().await;
+            if let Err(why) = &outcome
+                && !has_warned
+            {
+                tracing::warn!(target: "umbel", %why, "the erasure of purged stored events waits for the database");
+            }
+            has_warned = outcome.is_err();
+            if !matches!(outcome, Ok(true)) {
+                sleep(ERASE_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Does a bounded part of the work. Returns `true` if more may be due.
+    async fn step(&mut self) -> Result<bool, StoreError> {
+        let now = self.system.clock().now();
+        let has_more = self.publications.erase_purged(now).await?;
+        if Instant::now() >= self.next_expiry {
+            if self.publications.expire(now).await? {
+                return Ok(true);
+            }
+            self.next_expiry = Instant::now() + EXPIRE_INTERVAL;
+        }
+        Ok(has_more)
+    }
+}
