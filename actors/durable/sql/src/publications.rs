@@ -75,6 +75,10 @@ impl Publications {
         for (topic, wanted) in by_topic(&receipts) {
             left.extend(self.erase(&topic, &wanted).await?);
         }
+        // The last copy of an event is deleted, but SQLite's log may still have it.
+        if receipts.iter().any(|it| !left.contains(&it.event)) {
+            self.0.empty_log().await;
+        }
         let next_search = |at: i64| now + ((now - at) / 2).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
         self.settle(&receipts, &left, next_search).await
     }

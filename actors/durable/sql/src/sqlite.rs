@@ -2,6 +2,7 @@
 
 pub(crate) mod erasure;
 mod list;
+mod log;
 mod pool;
 pub(crate) mod queues;
 pub(crate) mod statements;

@@ -112,7 +112,8 @@ impl Database {
     /// Returns once the database has answered a query.
     ///
     /// For SQLite, missing files and directories are created, accessible only by their owner. The
-    /// file is kept in WAL mode, so that reads continue during a write.
+    /// file is kept in WAL mode, so that reads continue during a write. SQLite overwrites the rows
+    /// that it deletes.
     pub async fn open(url: &str) -> Result<Self, OpenError> {
         Self::open_with(DatabaseOptions::new(url.parse()?)).await
     }

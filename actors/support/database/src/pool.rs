@@ -162,7 +162,9 @@ pub(crate) fn watch_sqlite_schema(pool: AnyPoolOptions) -> AnyPoolOptions {
 fn sqlite(pool: AnyPoolOptions, busy_within: Duration, shared: Arc<Shared>) -> AnyPoolOptions {
     // On macOS, a plain sync leaves the data in the drive's cache. Other systems ignore `fullfsync`.
     let busy = busy_within.as_millis();
-    let pragmas = format!("PRAGMA busy_timeout = {busy}; PRAGMA fullfsync = ON");
+    // Any write can free a page with an earlier version of a row, and `secure_delete = FAST` would keep that page.
+    let pragmas =
+        format!("PRAGMA busy_timeout = {busy}; PRAGMA fullfsync = ON; PRAGMA secure_delete = ON");
     pool.after_connect(move |connection, _| {
         let pragmas = sqlx::AssertSqlSafe(pragmas.clone());
         Box::pin(async move {

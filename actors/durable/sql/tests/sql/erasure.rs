@@ -4,6 +4,7 @@ use umbel::database::sqlx::Executor;
 use umbel::durable::store::{NEVER, shard_of};
 use umbel::durable::{Cursor, DurableError, Inspection, Keys, StoreError, Which};
 use umbel_durable::__private::{Erase, Part};
+use umbel_testkit::log::Warnings;
 
 use crate::account::{Account, Bank};
 use crate::calls::{KIND, plain};
@@ -52,6 +53,46 @@ async fn a_purge_empties_all_tables_while_another_key_goes_on(site: &Site) {
     site.execute("DELETE FROM umbel_event WHERE number = 1").await;
     assert_eq!(accounts.events(&Cursor::default()).await.unwrap().missed, 1);
     assert_eq!(deposit(599).await, 1);
+    bank.stop().await;
+}
+
+/// Returns whether SQLite's file or its log has a text. Closing either in this process would release SQLite's locks.
+fn is_in_files(site: &Site, text: &str) -> bool {
+    let files = ["site.db", "site.db-wal"].map(|it| site.file(it).unwrap());
+    let mut grep = std::process::Command::new("grep");
+    let status = grep.args(["-qF", text]).args(files).status().unwrap();
+    assert!(matches!(status.code(), Some(0 | 1)), "{status}");
+    status.success()
+}
+
+on!(sqlite: after_a_purge_no_version_of_the_state_is_in_the_file_or_its_log);
+async fn after_a_purge_no_version_of_the_state_is_in_the_file_or_its_log(site: &Site) {
+    let bank = Bank::start(&site.open().await).await;
+    // A long state has pages of its own, which its next version frees.
+    for length in [5000, 1, 2] {
+        for key in ["ada", "bob"] {
+            bank.accounts.get(key).register(format!("{key}@home ").repeat(length)).await.unwrap();
+        }
+        site.execute("PRAGMA wal_checkpoint").await;
+    }
+    assert!(is_in_files(site, "ada@home"));
+    bank.accounts.purge("ada").await.unwrap();
+    assert!(!is_in_files(site, "ada@home") && is_in_files(site, "bob@home"));
+    bank.stop().await;
+}
+
+on!(sqlite: during_a_long_read_a_purge_warns_and_the_next_one_empties_the_log);
+async fn during_a_long_read_a_purge_warns_and_the_next_one_empties_the_log(site: &Site) {
+    let bank = Bank::start(&site.open().await).await;
+    bank.accounts.get("ada").register("ada@home".to_owned()).await.unwrap();
+    let mut reader = site.admin.acquire().await.unwrap();
+    reader.execute("BEGIN; SELECT count(*) FROM umbel_state").await.unwrap();
+    let warnings = Warnings::record();
+    bank.accounts.purge("ada").await.unwrap();
+    assert!(warnings.text().contains("deleted data stays in SQLite's files"));
+    reader.execute("COMMIT").await.unwrap();
+    bank.accounts.purge("ada").await.unwrap();
+    assert!(!is_in_files(site, "ada@home"));
     bank.stop().await;
 }
 
