@@ -2,6 +2,7 @@
 
 mod connections;
 mod polls;
+pub(crate) mod sequence;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -210,8 +211,8 @@ impl Postgres {
             )
             .await
         };
-        // Without shards, a rejected receipt is the only sign of a repetition.
-        if let (Err(StoreError::Rejected(_)), [], [it]) =
+        // Without shards, a rejected receipt is the only sign of a repetition. The first one has the answer.
+        if let (Err(StoreError::Rejected(_)), [], [it, ..]) =
             (&rows, &*commit.shards, &*commit.receipts)
         {
             self.call(

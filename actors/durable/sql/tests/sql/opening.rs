@@ -65,6 +65,25 @@ async fn a_file_serves_one_process_or_development_nodes(site: &Site) {
     assert!(site.open().await.attach(Alone).is_err());
 }
 
+on!(postgres, pgbouncer: a_sequence_of_mail_is_advanced_only_if_it_is_behind_its_rows);
+async fn a_sequence_of_mail_is_advanced_only_if_it_is_behind_its_rows(site: &Site) {
+    let post = async |id: i64| {
+        let insert = format!(
+            "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
+            VALUES ('order', 9, 0, {id}, 1, 0, 'ada', '0')"
+        );
+        site.open().await;
+        site.execute(&insert).await;
+        site.number(&format!("SELECT n FROM umbel_mail WHERE id = {id}")).await
+    };
+    let warnings = Warnings::record();
+    assert_eq!([post(1).await, post(2).await], [1, 2]);
+    assert!(!warnings.text().contains("sequence"));
+    site.execute("ALTER TABLE umbel_mail ALTER n RESTART").await;
+    assert!(post(3).await > 2);
+    assert!(warnings.text().contains("the sequence of `umbel_mail` was behind"));
+}
+
 on!(postgres: a_server_serves_every_deployment);
 async fn a_server_serves_every_deployment(site: &Site) {
     for deployment in [Alone, Development, Production] {
