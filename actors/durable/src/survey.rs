@@ -2,6 +2,7 @@
 
 mod lag;
 mod misplaced;
+mod unheld;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,7 +8,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::{BoxFuture, join, join_all};
 use umbel_actors::__private::inspect::durable::{DurableView, Lag, Letter, Page, Reading};
 
 pub(crate) use self::remedy::{KEY_CHANGES, Remedy};
@@ -107,6 +107,26 @@ impl Observer {
         found.ok_or_else(|| unknown(&self.me, shown))
     }
 
+    /// Returns the same, also for a kind that only a database knows. The future must run on the application's runtime.
+    fn find_view(
+        &self,
+        shown: &str,
+    ) -> BoxFuture<'static, Result<(Arc<dyn DurableView>, String), String>> {
+        let listed = self.durable_view(shown);
+        let views = Vec::from_iter(self.durable_readings().map(|(view, _)| view));
+        let kind = shown.to_owned();
+        Box::pin(async move {
+            if listed.is_err() {
+                for view in views {
+                    if view.stores(&kind).await? {
+                        return Ok((view, kind));
+                    }
+                }
+            }
+            listed
+        })
+    }
+
     pub(crate) fn sample_durable(&self) -> Vec<Finding> {
         let (me, mut findings) = (self.me.as_str(), Vec::new());
         for (_, reading) in self.durable_readings() {
@@ -158,8 +178,22 @@ impl Observer {
             }
             sort(&mut kind.nodes, |it| ([u64::from(it.runs), 0, 0], &it.node));
         }
-        match (kind.and_then(|kind| choose(kind, &allows)), missing.first()) {
-            (Some(node), _) => Ok(node.to_owned()),
+        let mut chosen = kind.and_then(|kind| choose(kind, &allows)).map(str::to_owned);
+        if chosen.is_none() && missing.is_empty() && keys::is_about_keys(request) {
+            // No node lists a kind that has only states. The nodes that can read its keys have its database.
+            let probe = Request::get("keys").named(name);
+            let mut nodes = Vec::from_iter(all.members.iter().map(|it| it.node.as_str()));
+            nodes.retain(|it| node.is_empty() || *it == node.as_str());
+            let mut asked = Vec::new();
+            for &node in &nodes {
+                asked.push(self.ask_node((node, peering), &probe, LIST_WITHIN));
+            }
+            let answers = join_all(asked).await;
+            let able = nodes.iter().zip(&answers).filter(|(_, it)| it.keys.is_some());
+            chosen = able.map(|(node, _)| *node).min_by_key(|it| !allows(it)).map(str::to_owned);
+        }
+        match (chosen, missing.first()) {
+            (Some(node), _) => Ok(node),
             (None, Some(absent)) => Err(format!(
                 "no node that answers knows durable actors {name:?}, and {} does not answer ({}); see `umbel durable`",
                 absent.node, absent.why

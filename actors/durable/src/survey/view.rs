@@ -9,7 +9,7 @@ use umbel_actors::__private::inspect::durable::{
 };
 use umbel_actors::__private::inspect::{View, ViewRow};
 
-use super::{READ_WITHIN, bounded, read};
+use super::{READ_WITHIN, bounded, read, unheld};
 use crate::client::Client;
 use crate::inspection::{Inspection, StoredMessage};
 use crate::limits::millis;
@@ -45,6 +45,13 @@ impl DurableView for Shared {
         self.health.runs(kind)
     }
 
+    fn stores<'a>(&'a self, kind: &'a str) -> BoxFuture<'a, Result<bool, String>> {
+        let is_stored = Box::pin(unheld::is_stored(self, kind));
+        Box::pin(
+            async move { bounded(READ_WITHIN, is_stored).await.map_err(|why| why.to_string()) },
+        )
+    }
+
     fn dead<'a>(&'a self, kind: &'a str, page: &'a str) -> BoxFuture<'a, Result<Page, String>> {
         Box::pin(async move {
             let listing =
@@ -76,7 +83,7 @@ impl DurableView for Shared {
         key: &'a str,
     ) -> BoxFuture<'a, Result<Inspected, String>> {
         Box::pin(async move {
-            let read = Box::pin(Shared::inspect(self, known(self, kind)?, key));
+            let read = Box::pin(Shared::inspect(self, known(self, kind).await?, key));
             let Inspection { state, mail, has_more, is_paused, is_kind_paused } =
                 bounded(READ_WITHIN, read).await.map_err(|why| why.to_string())?;
             let mail = mail.into_iter().map(|it| letter_to(key, it)).collect();
@@ -98,26 +105,43 @@ impl DurableView for Shared {
                     return change(&self, Box::pin(set_pause(&self, &kind, &key, control))).await;
                 }
             };
-            let client = Client::new(self.clone(), known(&self, &kind)?);
+            let client = Client::new(self.clone(), known(&self, &kind).await?);
             // A purge counts the state too, so that an operator learns of a mistyped key.
             let before = bounded(LOOK_WITHIN, Box::pin(Shared::inspect(&self, client.kind, &key)));
             let states = u64::from(
                 scope == Scope::Actor && !before.await.is_ok_and(|it| it.state.is_none()),
             );
-            let result = client.erase(&key, scope, CHANGE_WITHIN).await.map(|mail| mail + states);
+            let result = erase(&client, &key, scope).await;
             self.health.changed.notify_one();
-            result.map_err(|why| match why.was_not_handled() {
-                true => format!("nothing was changed: {why}"),
-                false => format!("a part may be left, so repeat the command: {why}"),
-            })
+            result.map(|mail| mail + states)
         })
     }
 }
 
-/// Returns the name of a kind as the program has it.
-fn known(shared: &Shared, kind: &str) -> Result<&'static str, String> {
-    let found = shared.kinds().into_iter().find(|it| *it == kind);
-    found.ok_or_else(|| format!("the node neither runs nor calls {kind:?}; ask one that does"))
+/// Returns the static name of a kind. A name that only the store knows is leaked once, because its inbox keeps it.
+async fn known(shared: &Shared, kind: &str) -> Result<&'static str, String> {
+    if let Some(name) = shared.kinds().into_iter().find(|it| *it == kind) {
+        return Ok(name);
+    }
+    if !shared.stores(kind).await? {
+        return Err(format!("the node's database has no durable actors {kind:?}"));
+    }
+    let name: &'static str = kind.to_owned().leak();
+    shared.inbox(name);
+    Ok(name)
+}
+
+/// Deletes rows of an actor through its holder, or directly if its kind has none.
+async fn erase(client: &Client, key: &str, scope: Scope) -> Result<u64, String> {
+    const UNFINISHED: &str = "a part may be left, so repeat the command";
+    if !unheld::has_holder(&client.shared, client.kind).await {
+        let erased = unheld::erase(&client.shared, client.kind, key, scope).await;
+        return erased.map_err(|why| format!("{UNFINISHED}: {why}"));
+    }
+    client.erase(key, scope, CHANGE_WITHIN).await.map_err(|why| match why.was_not_handled() {
+        true => format!("nothing was changed: {why}"),
+        false => format!("{UNFINISHED}: {why}"),
+    })
 }
 
 async fn set_pause(

@@ -12,6 +12,9 @@ pub trait DurableView: Send + Sync {
     /// Returns whether a kind has a worker, or `None` if it was never started on this store.
     fn runs(&self, kind: &str) -> Option<bool>;
 
+    /// Returns whether the store knows a kind. A reading omits one that does not run and has no mail.
+    fn stores<'a>(&'a self, kind: &'a str) -> BoxFuture<'a, Result<bool, String>>;
+
     /// Returns a page of the dead letters of a kind. The name of the first page is empty.
     fn dead<'a>(&'a self, kind: &'a str, page: &'a str) -> BoxFuture<'a, Result<Page, String>>;
 

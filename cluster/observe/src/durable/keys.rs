@@ -26,10 +26,10 @@ impl Observer {
     /// Answers `keys` or `inspect`. This node decides whether states and messages leave it.
     pub(crate) async fn keys_here(&self, request: &Request) -> Data {
         let allowed = self.options.allowed.clone();
-        let found = self.durable_view(&request.name);
+        let found = self.find_view(&request.name);
         let (key, is_list) = (request.key.clone(), request.get == "keys");
         let read = self.on_application(Box::pin(async move {
-            let (view, kind) = found?;
+            let (view, kind) = found.await?;
             let mut data = Data::default();
             if is_list {
                 data.keys = Some(page(&*view, &kind, &key).await?);

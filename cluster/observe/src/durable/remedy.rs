@@ -103,9 +103,9 @@ impl Observer {
         kind: &str,
         remedy: Remedy,
     ) -> BoxFuture<'static, Result<String, String>> {
-        let (found, shown) = (self.durable_view(kind), kind.to_owned());
+        let (found, shown) = (self.find_view(kind), kind.to_owned());
         Box::pin(async move {
-            let (view, kind) = found?;
+            let (view, kind) = found.await?;
             let remedy = match remedy {
                 Remedy::Letters(letters) => letters,
                 Remedy::Actor(key, control) => {

@@ -3,7 +3,7 @@
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use umbel::System;
-use umbel::durable::{Durables, Keys, MemoryStore};
+use umbel::durable::{Durables, Keys, MemoryStore, Which};
 use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
 use umbel_protocol::Identity;
 
@@ -14,14 +14,25 @@ use crate::support::{DEADLINE, Running, http, run, stderr, stdout, umbel, until_
 /// A node with 101 orders. That of `ada` is paused, and its payment has waited for an hour.
 struct Shop {
     node: Node,
-    _runtime: Runtime,
+    _durables: Durables,
+    store: MemoryStore,
+    runtime: Runtime,
     directory: TempDir,
 }
 
 impl Shop {
     fn start(observe: Observe) -> Self {
+        Self::with(observe, true)
+    }
+
+    /// Starts a node that neither runs nor calls the orders, and finds no mail to them.
+    fn without_orders(observe: Observe) -> Self {
+        Self::with(observe, false)
+    }
+
+    fn with(observe: Observe, runs_orders: bool) -> Self {
         let (runtime, directory) = (Runtime::new().unwrap(), TempDir::new().unwrap());
-        let node = runtime.block_on(async {
+        let (node, durables, store) = runtime.block_on(async {
             let store = MemoryStore::new();
             let earlier = System::builder("earlier").clock(HourAgo).start();
             let durables = Durables::start(&earlier, store.clone()).await.unwrap();
@@ -31,15 +42,21 @@ impl Shop {
             }
             orders.pause(Keys::One("ada")).await.unwrap();
             orders.get("ada").pay("card-7".to_owned()).tell().await.unwrap();
+            if !runs_orders {
+                orders.cancel("ada", Which::All).await.unwrap();
+            }
             earlier.shutdown(DEADLINE).await;
             let identity = Identity::new("shop".parse().unwrap(), "a".parse().unwrap());
             let node = Node::builder().transport(MemoryNetwork::new().transport(identity));
             let observe = observe.socket_in(directory.path().join("run"));
             let node = node.listen("a").observe(observe).start().await.unwrap();
-            Durables::start(node.system(), store).await.unwrap().run::<Order>().await.unwrap();
-            node
+            let durables = Durables::start(node.system(), store.clone()).await.unwrap();
+            if runs_orders {
+                durables.run::<Order>().await.unwrap();
+            }
+            (node, durables, store)
         });
-        Self { node, _runtime: runtime, directory }
+        Self { node, _durables: durables, store, runtime, directory }
     }
 
     fn command(&self, line: &str) -> std::process::Command {
@@ -69,6 +86,37 @@ fn without_permissions_an_actor_shows_no_values_and_takes_no_change() {
         let text = shop.until(&format!("durable inspect order ada{form}"), &[part]);
         assert!(!text.contains("card-7") && !text.contains("is_open"), "{text}");
     }
+}
+
+#[test]
+fn a_kind_that_no_node_runs_is_inspected_and_purged_and_a_misspelled_one_is_refused() {
+    let shop =
+        Shop::without_orders(Observe::new().allow(Permission::Durable).allow(Permission::States));
+    shop.until("durable keys order --after=199", &["1 key of", "ada"]);
+    shop.until("durable inspect order ada", &["is_open", "this key"]);
+    shop.until("durable purge order ada --yes order", &["Purged the actor ada of order."]);
+    shop.until("durable inspect order ada --json", &[r#""state_bytes":0"#, r#""is_paused":false"#]);
+    shop.until("durable inspect order 100", &["is_open"]);
+    for line in ["keys ordr", "inspect ordr 100", "purge ordr 100 --yes ordr"] {
+        shop.until(&format!("durable {line}"), &["knows no durable actors \"ordr\""]);
+    }
+}
+
+#[test]
+fn a_holder_that_the_node_does_not_know_keeps_nothing_of_a_cancelled_or_purged_actor() {
+    let shop = Shop::without_orders(Observe::new().allow(Permission::Durable));
+    let (_system, orders) = shop.runtime.block_on(async {
+        let system = System::new("outsider");
+        let durables = Durables::start(&system, shop.store.clone()).await.unwrap();
+        let orders = durables.run::<Order>().await.unwrap().within(DEADLINE);
+        assert!(orders.get("ada").pay("card-8".to_owned()).await.is_ok());
+        orders.get("ada").pay("card-9".to_owned()).tell().await.unwrap();
+        (system, orders)
+    });
+    shop.until("durable cancel order ada --all --yes order", &["Cancelled 1 message"]);
+    shop.until("durable purge order ada --yes order", &["Purged the actor ada of order"]);
+    let payments = shop.runtime.block_on(async { orders.get("ada").payments().once("1").await });
+    assert_eq!(payments.unwrap(), 0);
 }
 
 #[test]
