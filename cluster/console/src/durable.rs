@@ -1,13 +1,16 @@
-//! `umbel durable`: the durable actors of running nodes, and the copy of a stopped store.
+//! `umbel durable`: the durable actors of running nodes, and the commands that open a store themselves.
 
+mod retire;
 mod skip;
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 use clap::{Args, Subcommand};
 use umbel_cluster::run_directories;
+use umbel_database::sqlx::Executor;
+use umbel_database::{Database, DatabaseUrl};
 use umbel_durable_sql::{CopyError, CopyOptions, SqlStore};
-use umbel_observe::text::count;
+use umbel_observe::text::{clean, count, quoted};
 use umbel_screens::DurableTool;
 
 use crate::failure::Failure;
@@ -36,6 +39,9 @@ enum StoreCommand {
     /// Let a stalled projection go on without the event that fails
     #[command(after_help = skip::HELP)]
     Skip(skip::SkipArgs),
+    /// Delete all rows of a kind, a projection or a subscription that no program runs any more
+    #[command(after_help = retire::HELP)]
+    Retire(retire::RetireArgs),
     /// Copy a stopped store from SQLite to PostgreSQL, and verify it
     #[command(after_help = COPY_HELP)]
     Copy(CopyArgs),
@@ -65,8 +71,36 @@ pub(crate) async fn run(args: DurableArgs) -> Result<(), Failure> {
     match args.command {
         None => Ok(args.tool.run(run_directories()).await?),
         Some(StoreCommand::Skip(args)) => skip::run(args).await,
+        Some(StoreCommand::Retire(args)) => retire::run(args).await,
         Some(StoreCommand::Copy(args)) => copy(args).await,
     }
+}
+
+/// Opens a store that exists. A mistyped URL creates neither a file nor tables.
+async fn open(url: &str) -> Result<SqlStore, Failure> {
+    let advice = "name the database that the program uses";
+    let parsed = url.parse::<DatabaseUrl>().map_err(Failure::unexpected)?;
+    if let Some(path) = parsed.path().filter(|it| !it.exists()) {
+        return Err(Failure::new(format!("{} does not exist", path.display()), advice));
+    }
+    let database = Database::open(url).await.map_err(Failure::unexpected)?;
+    let probe = database.pool().execute("SELECT 1 FROM umbel_cursor LIMIT 0").await;
+    probe.map_err(|why| Failure::new(format!("cannot read the store: {why}"), advice))?;
+    SqlStore::new(database).await.map_err(Failure::unexpected)
+}
+
+/// Fails unless the operator confirms an action with a name, by `--yes` or on the terminal.
+fn confirm(action: &str, name: &str, mut yes: Option<String>) -> Result<(), Failure> {
+    if yes.is_none() && io::stdin().is_terminal() {
+        write!(io::stderr(), "To {action} for good, type {}: ", clean(name))?;
+        let mut line = String::new();
+        io::stdin().read_line(&mut line)?;
+        yes = Some(line.trim().to_owned());
+    }
+    if yes.as_deref() == Some(name) {
+        return Ok(());
+    }
+    Err(Failure::new("nothing was changed", format!("confirm with --yes {}", quoted(name))))
 }
 
 async fn copy(args: CopyArgs) -> Result<(), Failure> {

@@ -130,6 +130,7 @@ Examples:
   umbel durable pause order o-17            its mail waits until `resume`
   umbel durable purge order o-17            nothing of it stays in the database
   umbel durable skip URL order sales 17:3   the projection sales goes on without the event that fails
+  umbel durable retire URL kind order       all rows of a kind that no program runs any more are deleted
 
 A node that has the database retries and discards if its program allows `Permission::DeadLetters`, and makes
 the other changes if it allows `Permission::Durable`. Messages and states can hold the data of users, so they

@@ -171,7 +171,7 @@ impl SqlStore {
     /// database was closed or returns a malformed result.
     ///
     /// From this call on, `umbel status` and the metrics report the projection if it stops or falls behind,
-    /// also while no process runs it. To retire it, set its `umbel_cursor.followed` to 0.
+    /// also while no process runs it. `umbel durable retire` ends that.
     pub async fn follow<A: Durable>(
         &self,
         name: &str,

@@ -1,14 +1,13 @@
 //! `umbel durable skip`: lets a stalled projection go on without the event that fails.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 
 use clap::Args;
-use umbel_database::sqlx::Executor;
-use umbel_database::{Database, DatabaseUrl};
 use umbel_durable_sql::__private_sql::{EventPlace, Skip};
 use umbel_durable_sql::SqlStore;
-use umbel_observe::text::{clean, quoted};
+use umbel_observe::text::clean;
 
+use super::{confirm, open};
 use crate::failure::Failure;
 
 pub(super) const HELP: &str = "\
@@ -53,11 +52,7 @@ async fn skip(store: &SqlStore, args: SkipArgs) -> Result<(), Failure> {
     let skip = prepared.map_err(Failure::unexpected)?.ok_or_else(not_stalled)?;
     let event_of_actor = format!("the event {event} of the actor {}", clean(&skip.key));
     writeln!(io::stdout(), "The error of {target} is: {}", clean(&skip.error))?;
-    let typed = if yes.is_some() { yes } else { ask(&event_of_actor, &kind)? };
-    if typed.as_deref() != Some(kind.as_str()) {
-        let advice = format!("confirm with --yes {}", quoted(&kind));
-        return Err(Failure::new("nothing was changed", advice));
-    }
+    confirm(&format!("skip {event_of_actor}"), &kind, yes)?;
     let unsure = |why: umbel_durable::StoreError| {
         Failure::new(why.to_string(), "repeat the command, which skips no further event")
     };
@@ -65,28 +60,4 @@ async fn skip(store: &SqlStore, args: SkipArgs) -> Result<(), Failure> {
         return Err(not_stalled());
     }
     Ok(writeln!(io::stdout(), "Skipped {event_of_actor} in {target}.")?)
-}
-
-/// Opens a store that exists. A mistyped URL creates neither a file nor tables.
-async fn open(url: &str) -> Result<SqlStore, Failure> {
-    let advice = "name the database that the program uses";
-    let parsed = url.parse::<DatabaseUrl>().map_err(Failure::unexpected)?;
-    if let Some(path) = parsed.path().filter(|it| !it.exists()) {
-        return Err(Failure::new(format!("{} does not exist", path.display()), advice));
-    }
-    let database = Database::open(url).await.map_err(Failure::unexpected)?;
-    let probe = database.pool().execute("SELECT 1 FROM umbel_cursor LIMIT 0").await;
-    probe.map_err(|why| Failure::new(format!("cannot read the projections: {why}"), advice))?;
-    SqlStore::new(database).await.map_err(Failure::unexpected)
-}
-
-/// Asks for the name of the kind. Returns `None` without a terminal.
-fn ask(event: &str, kind: &str) -> io::Result<Option<String>> {
-    if !io::stdin().is_terminal() {
-        return Ok(None);
-    }
-    write!(io::stderr(), "To skip {event} for good, type {}: ", clean(kind))?;
-    let mut line = String::new();
-    io::stdin().read_line(&mut line)?;
-    Ok(Some(line.trim().to_owned()))
 }

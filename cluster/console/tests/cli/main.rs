@@ -13,6 +13,7 @@ mod node;
 mod ownership;
 mod procedures;
 mod production;
+mod retire;
 mod run;
 mod sandboxes;
 mod shop;

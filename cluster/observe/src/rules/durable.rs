@@ -174,7 +174,8 @@ fn not_run(kind: &DurableKind) -> Option<Finding> {
     let finding = waiting(kind, title)?
         .cause("No node that answers has called `Durables::run` for this kind, or the kind was renamed.")
         .next("Call `Durables::run` for the kind on at least one node.")
-        .next("If its type was renamed, keep the former name with `#[umbel::actor(durable, name = \"..\")]`.");
+        .next("If its type was renamed, keep the former name with `#[umbel::actor(durable, name = \"..\")]`.")
+        .next("If you have removed the kind for good, see `umbel durable retire --help`.");
     Some(finding)
 }
 
@@ -206,7 +207,7 @@ fn projection_stalled(kind: &DurableKind) -> Option<Finding> {
         .cause(&cause)
         .consequence("Its tables lack the latest events. The actors go on. Events are lost to it only if `keep_events` deletes them first.")
         .next("Mend the function of the projection or its tables, and make sure that a program runs it. To go on without the event that its error names, see `umbel durable skip --help`.")
-        .next("If the projection is retired, set `followed` to 0 in its row of the table `umbel_cursor`.");
+        .next("If you do not need the projection any more, see `umbel durable retire --help`.");
     Some(stalled.iter().take(EVIDENCE_MAX).fold(finding, |finding, it| {
         let (events, age) = (count(it.behind, "event"), span(it.late_ms));
         finding.evidence(format!("{} has not applied {events}, the oldest for {age}.", it.name))
