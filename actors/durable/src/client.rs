@@ -18,7 +18,6 @@ use self::losses::Losses;
 use crate::DurableError::{self, Invalid, Unavailable, Unknown};
 use crate::feeds::Untyped;
 use crate::home::Holder;
-use crate::ids;
 use crate::inbox::Inbox;
 use crate::json;
 use crate::limits;
@@ -83,10 +82,12 @@ impl Client {
             within = until - Instant::now();
         }
         let follows = !request.is_tell && !self.omits(Safeguard::FollowsTells);
-        let last = flow.filter(|_| follows).map_or([None; 2], |it| it.last.map(|it| Some(it?.id)));
+        let last = flow
+            .filter(|_| follows)
+            .map_or([None; 2], |it| it.last.map(|it| Some(it?.position.id)));
         request.after = last[0].or(last[1]);
         if let Some(tell) = request.after.and_then(|_| request.as_tell())
-            && last.contains(&Some(ids::of_request(self.kind, &tell)))
+            && flow.is_some_and(|it| it.ends_with(&tell))
         {
             match Box::pin(self.join(&tell, until)).await {
                 Some(answer) => return answer,

@@ -36,6 +36,7 @@ use self::batch::Unsent;
 use self::cache::Cache;
 pub(crate) use self::ending::{Change, Effects, Ending};
 use self::erasure::Erasure;
+pub(crate) use self::erasure::{STEP_ROWS, parts_of};
 use self::flights::Flights;
 pub(crate) use self::flights::{Call, Reply};
 use self::order::Order;
@@ -69,6 +70,8 @@ pub(crate) struct Profile {
     pub(crate) is_pure: bool,
     /// True on a cluster, which may have granted a shard of this node to another one.
     pub(crate) shares_shards: bool,
+    /// The identity of the database.
+    pub(crate) identity: i64,
     pub(crate) options: Arc<Options>,
     pub(crate) probe: Option<Arc<dyn Probe>>,
 }

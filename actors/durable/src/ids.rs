@@ -11,10 +11,28 @@ use crate::json;
 use crate::request::Request;
 use crate::rows::{Mail, Posted};
 
+/// The number that sets a turn apart from all others with its caller's id: those in other databases, and earlier ones.
+///
+/// The first use of an id in a store without an identity has none. Its ids are those of release 0.1.1.
+pub(crate) type Salt = Option<u64>;
+
+/// Returns the salt of a turn, from the store's identity, and the name and the earlier uses of its caller's id.
+pub(crate) fn salt(identity: i64, name: i64, uses: u64) -> Salt {
+    (identity != 0 || uses != 0)
+        .then(|| hash(identity, [name.cast_unsigned(), uses]).cast_unsigned())
+}
+
+/// Returns the hash under which the uses of an id are counted.
+pub(crate) fn of_name(key: &str, id: &str) -> i64 {
+    hash(0, [key, id].map(text))
+}
+
 /// Returns the id of a request. The mail of a tell has it too.
-pub(crate) fn of_request(kind: &str, request: &Request) -> i64 {
+pub(crate) fn of_request(kind: &str, request: &Request, salt: Salt) -> i64 {
     match &request.once {
-        Some((id, digest)) => hash(*digest, [kind, &request.key, id].map(text)) | 1,
+        Some((id, digest)) => {
+            hash(*digest, [kind, &request.key, id].map(text).into_iter().chain(salt)) | 1
+        }
         None => request.token.cast_signed() & !1,
     }
 }

@@ -86,6 +86,8 @@ impl<A: Durable> Actors<A> {
     ///
     /// Its running turn stops, and its waiting calls fail. Later calls wait for the purge, and find a new actor.
     ///
+    /// The stored module events that its turns have published are erased later, when their subscribers have them.
+    ///
     /// # Errors
     /// After [`DurableError::Unknown`], a part may be deleted and the work may go on: repeat the call.
     /// Returns [`DurableError::Unavailable`] without a holder, and for a [`Store`](crate::Store) of your own.

@@ -58,6 +58,7 @@ mod limits;
 mod options;
 mod pauses;
 mod probe;
+mod publication;
 mod recent;
 mod releases;
 mod request;
@@ -68,6 +69,7 @@ mod stage;
 pub mod store;
 mod survey;
 mod tells;
+mod uses;
 mod variants;
 mod when;
 mod worker;
@@ -116,6 +118,7 @@ pub mod __private {
     pub use crate::probe::{
         Cause, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
     };
+    pub use crate::publication::Publication;
     pub use crate::request::{Caller, Outcome};
     pub use crate::rows::Meta;
     pub use crate::store::queues::{

@@ -21,6 +21,7 @@ pub struct Options {
     pub(crate) catch_up: bool,
     pub(crate) rate: Option<(u32, Duration)>,
     pub(crate) keep_answers: Duration,
+    pub(crate) keep_ids: Duration,
     pub(crate) keep_events: Option<Duration>,
     pub(crate) cache_bytes_max: usize,
     pub(crate) failover: Option<Failover>,
@@ -50,6 +51,7 @@ impl Options {
             attempts: 20,
             pauses: Backoff::exponential(Duration::from_secs(1), Duration::from_secs(3600)),
             keep_answers: Duration::from_secs(24 * 3600),
+            keep_ids: Duration::MAX,
             in_order: false,
             catch_up: false,
             rate: None,
@@ -104,6 +106,13 @@ impl Options {
     /// too. Default: 24 hours.
     pub fn keep_answers(self, keep_answers: Duration) -> Self {
         Self { keep_answers, ..self }
+    }
+
+    /// Sets the time for which the use of a caller's id is counted, so that a later turn with that id gets another
+    /// [`Turn::id`](crate::Turn::id). Each counted use takes one small row. If your callers never use an id for two
+    /// pieces of work, pass `Duration::ZERO`: the row then expires with the answer. Default: for ever.
+    pub fn keep_ids(self, keep_ids: Duration) -> Self {
+        Self { keep_ids, ..self }
     }
 
     /// Deletes events after this time, whether or not all readers have seen them. Default: they are kept.

@@ -192,8 +192,11 @@ fn conclude(
     unknown: &Unknown,
     earlier: &Hot,
 ) -> Ending {
+    let has_read_id = record.has_read_id.into_inner();
     let answer = match (answer, record.refusal, record.mistake) {
-        (Ok(answer), Some(why), _) => return Ending::Refused { answer, why: reason(&why) },
+        (Ok(answer), Some(why), _) => {
+            return Ending::Refused { answer, why: reason(&why), has_read_id };
+        }
         (Err(why), ..) | (.., Some(why)) => return failed(&why),
         (Ok(answer), None, None) => answer,
     };
@@ -203,7 +206,7 @@ fn conclude(
         Some(actor) => change(actor, unknown, record.start, earlier),
     };
     match change {
-        Ok(change) => Ending::Done { answer, change, effects: record.effects },
+        Ok(change) => Ending::Done { answer, change, effects: record.effects, has_read_id },
         Err(why) => failed(&why),
     }
 }

@@ -133,6 +133,12 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns the random number that sets the ids of this database apart from those of others, or 0.
+    #[doc(hidden)]
+    fn identity(&self) -> i64 {
+        self.queues().map_or(0, Queues::database_identity)
+    }
+
     /// Returns the ids in a lookup that belong to mail whose `due` is 0.
     #[doc(hidden)]
     fn waiting<'a>(&'a self, lookup: &'a Lookup) -> Stored<'a, Vec<i64>> {

@@ -75,7 +75,9 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     let options = parts.options.lock().clone();
     let setting = parts.setting(options.clone());
     let shares_shards = shared.cluster.is_some();
-    let profile = Profile { kind, is_pure, shares_shards, options, probe: shared.probe.clone() };
+    let identity = shared.store.identity();
+    let profile =
+        Profile { kind, is_pure, shares_shards, identity, options, probe: shared.probe.clone() };
     let releases = Releases::new(&profile);
     let mut engine = Engine::new(profile, shared.isolation.clone(), now(shared), shared.random());
     engine.set_polls_from(shared.queues().join_polls());

@@ -28,6 +28,9 @@ const LETTER_TEXT_BYTES_MAX: usize = 1024;
 /// Time in which a peer lists dead letters. It waits for its database for 10 s.
 const LIST_WITHIN: Duration = Duration::from_secs(11);
 
+/// A view, and the name of a kind in its database.
+type Found = (Arc<dyn DurableView>, String);
+
 /// Makes one row of the rows of all nodes on a kind. Kinds that need attention come first.
 pub(crate) fn merge(kinds: &mut Vec<DurableKind>) {
     sort(kinds, |it| ([0; 3], &it.name));
@@ -98,7 +101,7 @@ impl Observer {
     }
 
     /// Returns the view that knows a kind, and the kind's name in the database.
-    fn durable_view(&self, shown: &str) -> Result<(Arc<dyn DurableView>, String), String> {
+    fn durable_view(&self, shown: &str) -> Result<Found, String> {
         let found = self.durable_readings().filter_map(|(view, reading)| {
             Some((view, reading.kinds.into_iter().find(|it| clean(&it.name) == shown)?))
         });
@@ -108,10 +111,7 @@ impl Observer {
     }
 
     /// Returns the same, also for a kind that only a database knows. The future must run on the application's runtime.
-    fn find_view(
-        &self,
-        shown: &str,
-    ) -> BoxFuture<'static, Result<(Arc<dyn DurableView>, String), String>> {
+    fn find_view(&self, shown: &str) -> BoxFuture<'static, Result<Found, String>> {
         let listed = self.durable_view(shown);
         let views = Vec::from_iter(self.durable_readings().map(|(view, _)| view));
         let kind = shown.to_owned();

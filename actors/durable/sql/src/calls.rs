@@ -103,6 +103,10 @@ impl Store for SqlStore {
         Ok(())
     }
 
+    fn identity(&self) -> i64 {
+        self.stored_identity()
+    }
+
     fn overlap(&self) -> Overlap {
         match self.postgres() {
             _ if !self.pools().has_own() => Overlap::None,

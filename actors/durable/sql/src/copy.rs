@@ -28,6 +28,9 @@ const LIMITS: &str =
 const SHARED_LOG: &str = "$umbel/ownership";
 const SHARED_LOG_TABLES: [&str; 2] = ["umbel_shard", "umbel_state"];
 
+/// The table in which an empty store has a row. The copy replaces that, so that turns keep their ids.
+const IDENTITY: &str = "umbel_identity";
+
 /// The options of [`SqlStore::copy`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -49,7 +52,7 @@ pub struct CopyOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Copied {
-    /// The number of rows in each table.
+    /// The number of rows in each table with data.
     pub rows: BTreeMap<String, u64>,
     /// Your own objects, which were not copied. An example is `table sales`.
     pub left_out: Vec<String>,
@@ -156,7 +159,7 @@ async fn write(
     let mut transaction = target.begin().await.map_err(CopyError::target)?;
     let names: Vec<_> = tables.iter().map(|it| &*it.name).collect();
     let lock = format!(
-        "{LIMITS}; LOCK TABLE {} IN EXCLUSIVE MODE; SELECT umbel_flush_1()",
+        "{LIMITS}; LOCK TABLE {} IN EXCLUSIVE MODE; SELECT umbel_flush_1(); DELETE FROM {IDENTITY}",
         names.join(", ")
     );
     transaction.execute(AssertSqlSafe(lock)).await.map_err(CopyError::target)?;
@@ -182,6 +185,7 @@ async fn write(
     for (table, checksum) in tables.iter().zip(checksums) {
         rows.insert(table.name.clone(), table.verify(&mut transaction, checksum).await?);
     }
+    rows.remove(IDENTITY);
     // New mail must follow the copied mail.
     let sequence = "SELECT setval(pg_get_serial_sequence('umbel_mail', 'n'), greatest(max(n), $1, 1)) FROM umbel_mail";
     let sequence = route.statement(sequence, vec![source.last_number("umbel_mail").await?.into()]);
@@ -191,7 +195,7 @@ async fn write(
 }
 
 async fn check_empty(target: &mut AnyConnection, tables: &[Table]) -> Result<(), CopyError> {
-    for Table { name, .. } in tables {
+    for Table { name, .. } in tables.iter().filter(|it| it.name != IDENTITY) {
         let exists = format!("SELECT '' WHERE to_regclass('{name}') IS NOT NULL");
         let has_row = format!("SELECT '' FROM {name} LIMIT 1");
         if !texts(target, &exists).await.map_err(CopyError::target)?.is_empty()

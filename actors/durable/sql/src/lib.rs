@@ -16,6 +16,7 @@ mod calls;
 mod compat;
 mod copy;
 mod error;
+mod identity;
 mod insertion;
 mod key_events;
 mod lease;
@@ -24,7 +25,9 @@ mod native;
 mod pools;
 mod postgres;
 mod projection;
+mod publications;
 mod queues;
+mod retirement;
 mod rows;
 mod schema;
 mod search;
@@ -46,5 +49,7 @@ pub mod __private_sql {
     pub use crate::projection::goal::{Goal, Standing};
     pub use crate::projection::place::EventPlace;
     pub use crate::projection::skip::Skip;
+    pub use crate::publications::Publications;
+    pub use crate::retirement::{RetireError, Retirement};
     pub use crate::subscription::Subscription;
 }

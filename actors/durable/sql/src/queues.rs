@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Part, Queues, Share};
+use umbel_durable::__private::{
+    Erase, Erased, Heads, NewError, Numbers, Part, Publication, Queues, Share,
+};
 use umbel_durable::store::{LIST_BYTES, Read, Stored, Waiting, shard_of};
 use umbel_durable::{Store, StoreError, Which};
 
 use crate::calls::{Sql, ids};
 use crate::postgres::{POLL, SETTINGS};
+use crate::publications::PURGED_KIND;
+use crate::publications::statements::ERASE_RECEIPTS;
 use crate::schema::META;
 use crate::search::Found;
 use crate::statement::Argument;
@@ -119,6 +123,10 @@ impl Queues for SqlStore {
         Box::pin(self.heads(read, share))
     }
 
+    fn database_identity(&self) -> i64 {
+        self.stored_identity()
+    }
+
     fn join_polls(&self) -> Option<Instant> {
         self.postgres().map(|it| it.polls.join())
     }
@@ -183,10 +191,23 @@ impl Queues for SqlStore {
             .extend([erase.stamp, erase.fresh, erase.after.0, erase.after.1].map(Argument::Number));
         arguments.extend(ids(erase.which));
         arguments.extend([erase.rows_max.into(), Argument::Number(erase.part as i64)]);
-        let sql = Sql::Change(ERASE, sqlite::erasure::script(erase.part));
+        let on_postgres = if erase.part == Part::Receipts {
+            arguments.extend([PURGED_KIND, Publication::ID_PREFIX].map(Argument::from));
+            ERASE_RECEIPTS
+        } else {
+            ERASE
+        };
+        let sql = Sql::Change(on_postgres, sqlite::erasure::script(erase.part));
         let rows =
             self.list(sql, arguments, |row| row.head().map(|(next, mail)| Erased { mail, next }));
-        Box::pin(async move { rows.await?.pop().ok_or(StoreError::Fenced { shard }) })
+        Box::pin(async move {
+            let erased = rows.await?.pop().ok_or(StoreError::Fenced { shard })?;
+            // This is the last step of a purge.
+            if erase.part == Part::State {
+                self.empty_log().await;
+            }
+            Ok(erased)
+        })
     }
 
     fn purged<'a>(&'a self, kind: &'a str, ranges: &'a [Numbers]) -> Stored<'a, u64> {

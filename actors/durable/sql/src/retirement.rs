@@ -26,7 +26,7 @@ const STEP_ROWS: u64 = 2000;
 const STEP_PAUSE: Duration = Duration::from_millis(25);
 
 /// The key of the receipts that count the uses of request ids. They stay, so that no later turn repeats an id.
-const USES: &str = "$umbel/uses";
+const USES: &str = "";
 
 /// The kind under which an application keeps its catalog.
 const CATALOG: &str = "$umbel/catalog/1";

@@ -19,15 +19,30 @@ use crate::error::OpenStoreError;
 /// The version from which mail has the column `meta`.
 pub(crate) const META: u32 = 1;
 
+/// The version from which the table `umbel_identity` exists.
+pub(crate) const IDENTITY: u32 = 2;
+
 /// The history of all further additions.
 pub(crate) const STEPS: History = History {
     module: "umbel-durable-schema",
-    steps: &[Step {
-        migration: Migration::new(META, "facts about mail", include_str!("sqlite/schema-1.sql"))
+    steps: &[
+        Step {
+            migration: Migration::new(
+                META,
+                "facts about mail",
+                include_str!("sqlite/schema-1.sql"),
+            )
             .on_postgres(include_str!("postgres/schema-1.sql")),
-        tables: &[],
-        functions: &["umbel_commit_3", "umbel_errors_2"],
-    }],
+            tables: &[],
+            functions: &["umbel_commit_3", "umbel_errors_2"],
+        },
+        Step {
+            migration: Migration::new(IDENTITY, "identity", include_str!("sqlite/schema-2.sql"))
+                .on_postgres(include_str!("postgres/schema-2.sql")),
+            tables: &["umbel_identity"],
+            functions: &[],
+        },
+    ],
 };
 
 /// The history of the queues of single keys, which gets no further step.
@@ -93,11 +108,7 @@ impl History {
         self,
         database: &Database,
     ) -> Result<(u32, Option<Missing>), OperationError> {
-        let query = format!(
-            "SELECT CAST(version AS TEXT) FROM umbel_migrations WHERE module = '{}'",
-            self.module
-        );
-        let applied = texts(database, query).await?;
+        let applied = self.applied(database).await?;
         let mut version = 0;
         for step in self.steps {
             if !applied.contains(&step.migration.version().to_string()) {
@@ -110,6 +121,26 @@ impl History {
             version = step.migration.version();
         }
         Ok((version, None))
+    }
+
+    /// Returns whether the role can use one step, whatever its rights on the earlier ones are.
+    pub(crate) async fn has_step(
+        self,
+        database: &Database,
+        version: u32,
+    ) -> Result<bool, OperationError> {
+        let step = self.steps.iter().find(|it| it.migration.version() == version);
+        let step = step.expect("a version belongs to a step");
+        Ok(self.applied(database).await?.contains(&version.to_string())
+            && step.denied(database).await?.is_empty())
+    }
+
+    async fn applied(self, database: &Database) -> Result<Vec<String>, OperationError> {
+        let query = format!(
+            "SELECT CAST(version AS TEXT) FROM umbel_migrations WHERE module = '{}'",
+            self.module
+        );
+        texts(database, query).await
     }
 }
 
@@ -154,7 +185,10 @@ fn numbers(release: &str) -> impl Iterator<Item = u64> {
 }
 
 /// Returns the first column of a query. It is not prepared, so it passes any pooler.
-async fn texts(database: &Database, query: String) -> Result<Vec<String>, OperationError> {
+pub(crate) async fn texts(
+    database: &Database,
+    query: String,
+) -> Result<Vec<String>, OperationError> {
     let texts = database.run(async move |connection| {
         let rows = connection.fetch_all(AssertSqlSafe(query)).await?;
         rows.iter().map(|row| row.try_get(0)).collect()

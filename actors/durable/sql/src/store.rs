@@ -15,6 +15,7 @@ use umbel_durable::{Store, StoreError};
 use crate::additions::Additions;
 use crate::arguments::Values;
 use crate::error::{self, OpenStoreError};
+use crate::identity;
 use crate::lock::Lock;
 use crate::pools::Pools;
 use crate::postgres::{self, Postgres};
@@ -78,6 +79,7 @@ struct Inner {
     pools: Pools,
     /// `None` in the store of a shared log, which has no mail.
     additions: Option<Additions>,
+    identity: i64,
     searches: Searches,
     feed_probe: Option<Arc<dyn FeedProbe>>,
     traces: OnceLock<Arc<dyn Traces>>,
@@ -123,15 +125,20 @@ impl SqlStore {
             }
             let mut values = Values::Escaped;
             match &postgres {
-                Some(_) => postgres::upgrade(&database).await,
+                Some(_) => {
+                    postgres::upgrade(&database).await;
+                    postgres::sequence::mend(&database).await;
+                }
                 None => values = sqlite::values(&database).await?,
             }
             let additions = Some(Additions::open(&database).await?);
+            let identity = identity::of(&database).await?;
             let probe = database_probe(database.url().path()).filter(|_| postgres.is_none());
             let store = Self(Arc::new(Inner {
                 feed_probe: probe.and_then(|it| it.downcast_ref().cloned()),
                 pools: Pools::new(database),
                 additions,
+                identity,
                 searches: Searches::default(),
                 traces: OnceLock::new(),
                 postgres,
@@ -167,6 +174,7 @@ impl SqlStore {
         Some(Self(Arc::new(Inner {
             pools: Pools::only(database),
             additions: None,
+            identity: self.0.identity,
             feed_probe: self.0.feed_probe.clone(),
             searches: Searches::default(),
             traces: OnceLock::new(),
@@ -174,6 +182,10 @@ impl SqlStore {
             values: self.0.values,
             lock: self.0.lock.clone(),
         })))
+    }
+
+    pub(crate) fn stored_identity(&self) -> i64 {
+        self.0.identity
     }
 
     pub(crate) fn traces(&self) -> &OnceLock<Arc<dyn Traces>> {

@@ -11,7 +11,10 @@ use crate::limits::{COMPARE_WITHIN, millis, reason};
 use crate::options::Options;
 use crate::probe::{Cause, Step};
 use crate::request::{BEHIND_TELLS, Outcome, Position, Request};
-use crate::store::{Commit, Lookup, NewReceipt, Posted, Read, Receipt, StoreError, shard_of};
+use crate::store::{
+    Commit, Lookup, NEVER, NewReceipt, Posted, Read, Receipt, StoreError, shard_of,
+};
+use crate::uses::Uses;
 
 /// Time for the check of the store. A holder may appear meanwhile, and may reach the database.
 const CHECK_WITHIN: Duration = Duration::from_secs(2);
@@ -101,9 +104,11 @@ impl Client {
         let (kind, key, shard) = (self.kind, &request.key, shard_of(&request.key));
         // The numbers of this node's tells to an actor have the order of their rows.
         let mut number = self.shared.inserted[usize::from(shard)].lock().await;
+        let uses = self.uses(request).await?;
+        let salt = uses.and_then(|it| it.salt(self.shared.store.identity()));
         let now = self.shared.system.clock().now();
         *number = (*number + 1).max(now.as_micros() as u64);
-        let (id, sent) = (ids::of_request(kind, request), millis(now));
+        let (id, sent) = (ids::of_request(kind, request, salt), millis(now));
         let answer = Position { version: 0, number: *number, id, token: request.token }.to_json();
         let mail = request.to_mail(id, sent);
         let mut commit = Commit { kind, mail: vec![Posted { kind, mail }], ..Commit::default() };
@@ -111,6 +116,8 @@ impl Client {
             let receipt = Receipt { digest, answer: answer.clone() };
             let until = sent.saturating_add(self.keep_answers().await?);
             commit.receipts.push(NewReceipt { key: key.clone(), id, receipt, until });
+            // The caller may not know the options of the kind.
+            commit.receipts.extend(uses.and_then(|it| it.receipt(NEVER)));
         }
         let turn = self.observe_turn(request, &commit.mail);
         commit.turns.push(turn);
@@ -130,6 +137,16 @@ impl Client {
         self.observe(Step::Answered { turn });
         self.shared.hint(kind, shard);
         Ok(Outcome::Answered(answer))
+    }
+
+    /// Reads the earlier uses of the id of a request, if it has one.
+    async fn uses(&self, request: &Request) -> Result<Option<Uses>, StoreError> {
+        let Some(id) = request.id() else { return Ok(None) };
+        let mut uses = Uses::unknown(&request.key, id);
+        while let Some((key, id)) = uses.wanted() {
+            uses.advance(self.receipt(&key, &id).await?.is_some());
+        }
+        Ok(Some(uses))
     }
 
     /// Returns the option of the kind in milliseconds: that of this node, that of the last holder, or the default.

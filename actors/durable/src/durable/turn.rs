@@ -3,7 +3,7 @@
 use std::any::{TypeId, type_name};
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -45,6 +45,8 @@ pub(crate) struct Record {
     pub(crate) is_deleted: bool,
     /// True once a method of the attribute has returned. Any other handler has `&mut self` also for a read.
     pub(crate) is_method: bool,
+    /// True once the handler has called [`Turn::id`].
+    pub(crate) has_read_id: AtomicBool,
     pub(crate) refusal: Option<String>,
     pub(crate) mistake: Option<String>,
     /// The number and the length of the effects so far.
@@ -77,14 +79,17 @@ impl<A: Durable> Turn<A> {
 
     /// Returns an id of the message, which is the same in all of its attempts. Pass it to another system
     /// as the key by which that recognizes a repetition.
+    ///
+    /// No other turn that commits has it, even if a caller uses its own id again. See [`Options::keep_ids`].
     #[must_use]
     pub fn id(&self) -> String {
         let escaped = |text: &str| text.replace('%', "%25").replace('/', "%2F");
-        match &self.record.start.id {
-            // The caller's id is unique only for this actor.
-            Some(id) => format!("{}/{}/{id}", escaped(A::KIND), escaped(self.key())),
-            None => format!("{:016x}", self.record.start.token),
-        }
+        let Start { id, salt, token, .. } = &self.record.start;
+        let Some(id) = id else { return format!("{token:016x}") };
+        self.record.has_read_id.store(true, Ordering::Relaxed);
+        let salt = salt.map(|it| format!("/{it:016x}")).unwrap_or_default();
+        // The caller's id is unique only for this actor.
+        format!("{}/{}/{id}{salt}", escaped(A::KIND), escaped(self.key()))
     }
 
     /// Returns the time at which the turn began, by the system's clock.
@@ -214,6 +219,7 @@ impl Record {
             effects: Effects::default(),
             is_deleted: false,
             is_method: false,
+            has_read_id: AtomicBool::new(false),
             refusal: None,
             mistake: None,
             used: (0, 0),

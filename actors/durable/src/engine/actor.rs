@@ -10,6 +10,7 @@ use crate::isolation::Permit;
 use crate::probe::Cause;
 use crate::request::{Caller, Request};
 use crate::store::{Receipt, State, Waiting};
+use crate::uses::Uses;
 
 /// A row that the holder may not have read yet. The inner `None` means that the store has no such row.
 pub(super) type Known<T> = Option<Option<T>>;
@@ -39,8 +40,8 @@ pub(super) struct Actor {
     pub(super) is_locked: bool,
     /// The number of the deletions for which its turns and tells wait.
     pub(super) erasures: usize,
-    /// The receipts for the ids of its requests, each with the number of those requests.
-    pub(super) receipts: BTreeMap<Arc<str>, (usize, Known<Receipt>)>,
+    /// The ids of its requests.
+    pub(super) ids: BTreeMap<Arc<str>, Id>,
     /// The number of turns of its handler that wait for their commit.
     pub(super) uncommitted: usize,
     /// Its requests and its letters, from their arrival to their end.
@@ -50,6 +51,14 @@ pub(super) struct Actor {
     pub(super) is_ready: [bool; 2],
     /// True while it is in the engine's list of that name.
     pub(super) is_unread: bool,
+}
+
+/// The rows that belong to a caller's id.
+pub(super) struct Id {
+    /// The number of the requests that have it.
+    requests: usize,
+    pub(super) receipt: Known<Receipt>,
+    pub(super) uses: Uses,
 }
 
 /// A message for an actor.
@@ -67,6 +76,22 @@ pub(super) struct Asked {
     pub(super) unsought: Option<i64>,
     /// True once the store has rejected this tell.
     pub(super) was_rejected: bool,
+    /// The earlier uses of its id, from the start of its turn.
+    pub(super) uses: Option<Uses>,
+}
+
+impl Asked {
+    pub(super) fn new(request: Request, until: Instant, caller: Caller) -> Self {
+        Self { request, until, caller, unsought: None, was_rejected: false, uses: None }
+    }
+}
+
+impl Id {
+    /// Returns the receipt. Its absence counts as known only when the earlier uses are known too.
+    fn known(&self) -> Known<&Receipt> {
+        let receipt = self.receipt.as_ref()?.as_ref();
+        (receipt.is_some() || self.uses.count().is_some()).then_some(receipt)
+    }
 }
 
 impl Actor {
@@ -81,7 +106,8 @@ impl Actor {
             Job::Mail(_) => self.letters += 1,
         }
         if let Some(id) = job.id() {
-            self.receipts.entry(id.clone()).or_default().0 += 1;
+            let unread = || Id { requests: 0, receipt: None, uses: Uses::unknown(job.key(), id) };
+            self.ids.entry(id.clone()).or_insert_with(unread).requests += 1;
         }
     }
 
@@ -135,11 +161,11 @@ impl Actor {
     /// Counts the end of a job. Returns `true` if it was the actor's last letter.
     pub(super) fn release(&mut self, job: &Job) -> bool {
         if let Some(id) = job.id()
-            && let Some((users, _)) = self.receipts.get_mut(id)
+            && let Some(Id { requests, .. }) = self.ids.get_mut(id)
         {
-            *users -= 1;
-            if *users == 0 {
-                self.receipts.remove(id);
+            *requests -= 1;
+            if *requests == 0 {
+                self.ids.remove(id);
             }
         }
         match job {
@@ -155,16 +181,31 @@ impl Actor {
 
     /// Returns the receipt for the id of a job. A job without an id has none.
     pub(super) fn receipt(&self, job: &Job) -> Known<&Receipt> {
-        job.id().map_or(Some(None), |id| self.receipts.get(id)?.1.as_ref().map(Option::as_ref))
+        job.id().map_or(Some(None), |id| self.ids.get(id)?.known())
+    }
+
+    /// Gives a request whose turn begins the earlier uses of its id.
+    pub(super) fn note_uses(&self, job: &mut Job) {
+        if let Job::Request(asked) = job {
+            asked.uses = asked.request.id().and_then(|id| self.ids.get(id)).map(|it| it.uses);
+        }
+    }
+
+    /// Lets the next read bring the rows of all ids again.
+    pub(super) fn forget_ids(&mut self) {
+        for id in self.ids.values_mut() {
+            id.receipt = None;
+            id.uses.forget();
+        }
     }
 
     pub(super) fn lacks_state(&self) -> bool {
         self.state.is_none() && !(self.asks.is_empty() && self.mail.is_empty())
     }
 
-    /// Returns the ids whose receipts are not read yet.
-    pub(super) fn unread_ids(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.receipts.iter().filter(|(_, (_, receipt))| receipt.is_none()).map(|(id, _)| id)
+    /// Returns the ids whose rows are not read yet.
+    pub(super) fn unread_ids(&self) -> impl Iterator<Item = (&Arc<str>, &Id)> {
+        self.ids.iter().filter(|(_, it)| it.known().is_none())
     }
 
     /// Takes the waiting jobs for which `leaves` is true out of all queues.

@@ -10,6 +10,7 @@ use super::shard_set::ShardSet;
 use crate::ids;
 use crate::limits::millis;
 use crate::probe::Safeguard;
+use crate::publication::Publication;
 use crate::request::Outcome;
 use crate::store::{
     Commit, EventRow, Forgotten, Mail, NewReceipt, Overlap, Posted, Receipt, shard_of,
@@ -48,6 +49,8 @@ pub(super) struct Done {
     pub(super) change: Change,
     pub(super) effects: Effects,
     pub(super) receipt: Option<Receipt>,
+    /// True if the turn's id may be known outside it, so that no later turn may have it.
+    pub(super) uses_id: bool,
     /// False for a repeated request and for a failed attempt at mail.
     pub(super) is_handled: bool,
     /// The mail of a failed attempt, with the reason and the time of the next one.
@@ -76,6 +79,7 @@ impl Done {
             change: Change::None,
             effects: Effects::default(),
             receipt: None,
+            uses_id: false,
             is_handled: true,
             failure: None,
             blocks: false,
@@ -109,6 +113,12 @@ impl Done {
         })
     }
 
+    /// Returns the row that counts this use of a caller's id.
+    fn new_use(&self, keep: i64) -> Option<NewReceipt> {
+        let Job::Request(asked) = &self.job else { return None };
+        asked.uses.filter(|_| self.uses_id)?.receipt(self.at.saturating_add(keep))
+    }
+
     /// Returns the earliest time of the reminders that a turn of mail sets. That of a reminder counts only later
     /// or periodic ones, because a chain of others would hold back all mail for ever.
     pub(super) fn next_reminder(&self) -> Option<i64> {
@@ -120,7 +130,7 @@ impl Done {
     }
 
     pub(super) fn writes(&self) -> bool {
-        let Effects { mail, forgotten, events } = &self.effects;
+        let Effects { mail, forgotten, events, topics: _ } = &self.effects;
         !(matches!((&self.change, &self.job), (Change::None, Job::Request(_)))
             && self.receipt.is_none()
             && mail.is_empty()
@@ -254,6 +264,8 @@ impl Engine {
         let mut fences = BTreeMap::new();
         let mut states = BTreeMap::new();
         let mut mail = NetMail::default();
+        let keep_answers = millis(self.profile.options.keep_answers);
+        let keep_ids = millis(self.profile.options.keep_ids).max(keep_answers);
         for done in batch {
             let key = done.job.key();
             let fence = fences.entry(done.shard).or_insert_with(|| {
@@ -272,7 +284,13 @@ impl Engine {
                 Change::Set(state) => states.insert(key, state),
                 Change::Deleted => states.remove(key),
             };
-            commit.receipts.extend(done.new_receipt(millis(self.profile.options.keep_answers)));
+            commit.receipts.extend(done.new_receipt(keep_answers));
+            commit.receipts.extend(done.new_use(keep_ids));
+            for posted in &done.effects.mail {
+                if let Some(keep) = done.effects.topics.get(posted.kind) {
+                    commit.receipts.push(Publication::receipt(key, done.turn, posted, *keep));
+                }
+            }
             for json in done.effects.events.iter().cloned() {
                 fence.events += 1;
                 let (shard, number, key) = (done.shard, fence.events, key.clone());

@@ -289,7 +289,7 @@ impl Engine {
         let forgets = !self.omits(Safeguard::DropsFailedState);
         let actor = self.activate(&key);
         actor.state.take_if(|_| forgets);
-        actor.receipts.values_mut().for_each(|(_, receipt)| *receipt = None);
+        actor.forget_ids();
         (actor.uncommitted, actor.is_locked, actor.permit) = (0, false, None);
         // A tell does not block its actor, so a turn of the handler may follow it.
         let running = actor.running.take();

@@ -1,5 +1,6 @@
 //! The end of a turn, and the rows that follow from it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use super::actor::Job;
 use super::batch::Done;
 use super::{Engine, Note};
 use crate::DurableError::{self, IdReused};
-use crate::ids;
+use crate::ids::{self, Salt};
 use crate::probe::{Safeguard, Step};
 use crate::request::{Outcome, Position};
 use crate::store::{Mail, NEVER, Overlap, Posted, Receipt, State, shard_of};
@@ -18,11 +19,14 @@ pub(crate) enum Ending {
         answer: Arc<str>,
         change: Change,
         effects: Effects,
+        /// True if the handler has read the turn's id.
+        has_read_id: bool,
     },
     /// The turn is undone, but has an answer.
     Refused {
         answer: Arc<str>,
         why: String,
+        has_read_id: bool,
     },
     Failed(DurableError),
     /// The turn of mail is undone, and runs again after this time.
@@ -45,6 +49,8 @@ pub(crate) struct Effects {
     /// The names of reminders, or `None` for all.
     pub(crate) forgotten: Vec<Option<Arc<str>>>,
     pub(crate) events: Vec<Arc<str>>,
+    /// The kinds whose mail is a published event, and the times for which they keep their events.
+    pub(crate) topics: BTreeMap<&'static str, Duration>,
 }
 
 impl Effects {
@@ -78,7 +84,8 @@ impl Engine {
     pub(super) fn conclude(&mut self, turn: u64, job: Job, ending: Ending) {
         let mut done = self.done(turn, job);
         match (ending, &done.job) {
-            (Ending::Done { answer, change, effects }, _) => {
+            (Ending::Done { answer, change, effects, has_read_id }, _) => {
+                done.uses_id = has_read_id || !effects.mail.is_empty();
                 (done.change, done.effects) = (change, effects);
                 if !done.effects.mail.is_empty() {
                     ids::assign(self.id_of(&done), &mut done.effects.mail);
@@ -94,7 +101,10 @@ impl Engine {
                 }
                 done.answer(answer);
             }
-            (Ending::Refused { answer, .. }, Job::Request(_)) => done.answer(answer),
+            (Ending::Refused { answer, has_read_id, .. }, Job::Request(_)) => {
+                done.uses_id = has_read_id;
+                done.answer(answer);
+            }
             (Ending::Failed(why), Job::Request(_)) => {
                 // An error can show the state, so it waits for the store as the answer of a read does.
                 done.outcome = match why {
@@ -128,13 +138,22 @@ impl Engine {
     fn id_of(&self, done: &Done) -> i64 {
         match &done.job {
             _ if self.omits(Safeguard::DerivesIds) => done.turn.cast_signed(),
-            Job::Request(asked) => ids::of_request(self.profile.kind, &asked.request),
+            Job::Request(asked) => {
+                ids::of_request(self.profile.kind, &asked.request, self.salt_of(&done.job))
+            }
             Job::Mail(it) => it.mail.id,
         }
     }
 
+    /// Returns the salt of a job whose turn has begun. Only a request with an id has one.
+    pub(super) fn salt_of(&self, job: &Job) -> Salt {
+        let Job::Request(asked) = job else { return None };
+        asked.uses?.salt(self.profile.identity)
+    }
+
     /// Stores a tell, or answers a repeated request from its receipt.
-    pub(super) fn end_without_turn(&mut self, job: Job) {
+    pub(super) fn end_without_turn(&mut self, mut job: Job) {
+        self.activate(job.key()).note_uses(&mut job);
         let (turn, receipt) =
             (self.draw(), self.activate(job.key()).receipt(&job).flatten().cloned());
         let mut done = self.done(turn, job);
@@ -157,6 +176,7 @@ impl Engine {
                 let version = self.shards[usize::from(done.shard)].version;
                 let position =
                     Position { version, number: self.order.told, id, token: asked.request.token };
+                done.uses_id = true;
                 done.answer(position.to_json());
             }
         }
@@ -196,10 +216,10 @@ impl Engine {
         if let Some(state) = done.change.state() {
             actor.state = Some(state.cloned());
         }
-        if let Some((id, receipt)) =
-            done.job.id().zip(done.receipt.as_ref()).filter(|_| sees_receipt)
+        if let Some(receipt) = done.receipt.as_ref().filter(|_| sees_receipt)
+            && let Some(rows) = done.job.id().and_then(|id| actor.ids.get_mut(id))
         {
-            actor.receipts.entry(id.clone()).or_default().1 = Some(Some(Receipt::clone(receipt)));
+            rows.receipt = Some(Some(Receipt::clone(receipt)));
         }
         // Mail that is read already must not pass a new reminder that is overdue. A later read brings both.
         let kept = match next_due {

@@ -15,7 +15,7 @@ use crate::store::queues::{Erase, Erased, Part};
 use crate::store::{StoreError, Which, shard_of};
 
 /// Maximum number of rows that one step visits.
-const STEP_ROWS: usize = 500;
+pub(crate) const STEP_ROWS: usize = 500;
 
 /// A dead letter that is retried meanwhile becomes plain mail, so that comes second.
 const MAIL: &[Part] = &[Part::Timed, Part::Plain];
@@ -54,7 +54,7 @@ impl Engine {
         for job in ended {
             self.settle(job, Outcome::Failed(DurableError::purged()));
         }
-        let parts = if scope == Scope::Actor { ALL } else { MAIL };
+        let parts = parts_of(scope);
         self.erasures.push_back(Erasure { job, scope, parts, after: (0, 0), mail: 0 });
     }
 
@@ -126,7 +126,7 @@ impl Engine {
         actor.erasures -= 1;
         if scope == Scope::Actor {
             actor.state = None;
-            actor.receipts.values_mut().for_each(|(_, receipt)| *receipt = None);
+            actor.forget_ids();
         }
         for job in &mut actor.deferred {
             if let Job::Request(asked) = job {
@@ -139,6 +139,11 @@ impl Engine {
         self.settle(job, outcome);
         self.advance(&key);
     }
+}
+
+/// Returns the parts of a deletion, in their order.
+pub(crate) fn parts_of(scope: Scope) -> &'static [Part] {
+    if scope == Scope::Actor { ALL } else { MAIL }
 }
 
 fn interrupted(why: &str) -> Outcome {

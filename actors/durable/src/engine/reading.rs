@@ -120,7 +120,10 @@ impl Engine {
                 actor.is_unread = false;
                 let before = rows(&read);
                 read.states.extend(actor.lacks_state().then(|| key.clone()));
-                read.receipts.extend(actor.unread_ids().map(|id| (key.clone(), id.clone())));
+                for (id, rows) in actor.unread_ids() {
+                    read.receipts.push((key.clone(), id.clone()));
+                    read.receipts.extend(rows.uses.wanted());
+                }
                 if rows(&read) > before {
                     stamps.insert(shard_of(&key));
                 }
@@ -190,10 +193,15 @@ impl Engine {
                 actor.state.get_or_insert(state);
             }
         }
-        for ((key, id), receipt) in read.receipts.iter().zip(snapshot.receipts) {
+        let mut receipts = read.receipts.iter().zip(snapshot.receipts).peekable();
+        while let Some(((key, id), receipt)) = receipts.next() {
             let actor = self.actor(key).filter(|_| is_valid(shard_of(key)));
-            if let Some((_, known)) = actor.and_then(|it| it.receipts.get_mut(id)) {
-                known.get_or_insert(receipt);
+            let Some(rows) = actor.and_then(|it| it.ids.get_mut(id)) else { continue };
+            rows.receipt.get_or_insert(receipt);
+            // The row of a use follows the receipt of its id.
+            let wanted = rows.uses.wanted();
+            if let Some((_, found)) = receipts.next_if(|(row, _)| Some(*row) == wanted.as_ref()) {
+                rows.uses.advance(found.is_some());
             }
         }
         for (number, mailbox) in read.mail.iter().copied().zip(snapshot.mail) {

@@ -32,8 +32,7 @@ impl Engine {
         }
         if let Some(scope) = request.erases {
             self.requests.add(&request.message);
-            let asked = Asked { request, until, caller, unsought: None, was_rejected: false };
-            return self.begin_erasure(Job::Request(asked), scope);
+            return self.begin_erasure(Job::Request(Asked::new(request, until, caller)), scope);
         }
         self.observe(Step::Arrived(&request));
         let key = request.key.clone();
@@ -47,13 +46,8 @@ impl Engine {
                 self.reads.wants_mail.insert(number);
             }
         }
-        self.activate(&key).push(Job::Request(Asked {
-            request,
-            until,
-            caller,
-            unsought,
-            was_rejected: false,
-        }));
+        let asked = Asked { unsought, ..Asked::new(request, until, caller) };
+        self.activate(&key).push(Job::Request(asked));
         self.advance(&key);
     }
 

@@ -8,6 +8,7 @@ use umbel_actors::TraceContext;
 use super::Engine;
 use super::actor::{Actor, Asked, Job};
 use crate::hot::HotStates;
+use crate::ids::Salt;
 use crate::isolation::ALONE;
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
@@ -64,6 +65,8 @@ pub(crate) struct Start {
     pub(crate) trace: Option<TraceContext>,
     /// The caller's id.
     pub(crate) id: Option<Arc<str>>,
+    /// The salt of that id.
+    pub(crate) salt: Salt,
     /// The token of the request, or the id of the mail.
     pub(crate) token: u64,
     pub(crate) is_mail: bool,
@@ -184,7 +187,8 @@ impl Engine {
         self.advance(key);
     }
 
-    fn start(&mut self, job: Job) -> Start {
+    fn start(&mut self, mut job: Job) -> Start {
+        self.activate(job.key()).note_uses(&mut job);
         let (turn, now, is_pure) = (self.draw(), self.now.wall, self.profile.is_pure);
         let mail = job.letter().map(|it| &it.mail);
         let (message, trace, token) = match &job {
@@ -202,6 +206,7 @@ impl Engine {
             message,
             trace,
             id: job.id().cloned(),
+            salt: self.salt_of(&job),
             token,
             is_mail: mail.is_some(),
             is_last_attempt: mail.is_none_or(|it| self.is_last_attempt(it, now)),

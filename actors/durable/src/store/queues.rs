@@ -28,6 +28,12 @@ pub trait Queues: Send + Sync {
     #[doc(hidden)]
     fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads>;
 
+    /// Returns [`Store::identity`](super::Store::identity), for a wrapper.
+    #[doc(hidden)]
+    fn database_identity(&self) -> i64 {
+        0
+    }
+
     /// Returns a time from which a further kind should count its polls, if the store combines simultaneous ones.
     #[doc(hidden)]
     fn join_polls(&self) -> Option<Instant> {
@@ -142,7 +148,7 @@ pub enum Part {
     Timed = 1,
     /// Its other mail.
     Plain = 2,
-    /// Its receipts.
+    /// Its receipts. A store with SQL keeps those of published events, without the key, until the events are erased.
     Receipts = 3,
     /// The events of its shard. The store keeps the numbers of those that it deletes.
     Events = 4,

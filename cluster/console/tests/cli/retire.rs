@@ -31,7 +31,7 @@ const REMOVED: &str = r#"
     INSERT INTO umbel_state SELECT 'cart', CAST(i AS TEXT), 1, '0' FROM s;
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
     VALUES ('cart', 0, 0, 1, 1, 0, 'ada', '0'), ('events/billing/placed', 0, 0, 2, 1, 0, 'ada', '0');
-    INSERT INTO umbel_receipt VALUES ('cart', 'ada', '1', 0, 1, '0'), ('cart', '$umbel/uses', '1', 0, 1, '0'),
+    INSERT INTO umbel_receipt VALUES ('cart', 'ada', '1', 0, 1, '0'), ('cart', '', '1', 0, 1, '0'),
         ('$umbel/events/billing/placed', '2', '1', 2, 1, 'null');
     INSERT INTO umbel_event VALUES ('cart', 0, 2, 1, 'ada', '7'), ('topic/placed', 0, 1, 1, 'ada', '7');
     INSERT INTO umbel_gap VALUES ('cart', 0, 1);
@@ -108,7 +108,7 @@ fn removed_names_go(site: Site) {
     let others = [
         "cursor events/mail/placed",
         "event topic/placed",
-        "receipt $umbel/uses",
+        "receipt ",
         "state shop/kind/order",
         "state shop/projection/order/sales",
     ];

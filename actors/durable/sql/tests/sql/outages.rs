@@ -211,7 +211,9 @@ async fn a_commit_whose_wait_for_a_standby_is_terminated_waits_again_when_it_is_
     let store = SqlStore::new(database(url.as_str()).await).await.unwrap();
     let turn = set(claim(&store, KEY, 0).await.unwrap(), KEY, 5, 1);
     let receipt = Receipt { digest: 1, answer: "null".into() };
-    let receipts = vec![NewReceipt { key: KEY.into(), id: "1".into(), receipt, until: 9 }];
+    let answer = NewReceipt { key: KEY.into(), id: "1".into(), receipt, until: 9 };
+    // A tell also counts the use of its id.
+    let receipts = vec![answer.clone(), NewReceipt { key: "".into(), ..answer }];
     let tell = Commit { kind: turn.kind, receipts, ..Commit::default() };
     let standby = "ALTER SYSTEM SET synchronous_standby_names = 'away'";
     store.database().pool().execute(standby).await.unwrap();

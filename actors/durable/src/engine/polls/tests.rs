@@ -15,8 +15,14 @@ fn idle_kinds_that_start_apart_poll_together_unless_they_get_a_hint() {
     let from = Instant::now();
     for start_ms in [0, 1, 999] {
         let options = Options::new().into();
-        let profile =
-            Profile { kind: "a", is_pure: true, shares_shards: false, options, probe: None };
+        let profile = Profile {
+            kind: "a",
+            is_pure: true,
+            shares_shards: false,
+            identity: 0,
+            options,
+            probe: None,
+        };
         let start = Now { instant: from + Duration::from_millis(start_ms), wall: 0 };
         let mut engine = Engine::new(profile, Isolation::new(from).into(), start, 1);
         engine.set_polls_from(Some(from));
