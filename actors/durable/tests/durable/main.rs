@@ -6,6 +6,7 @@ mod erasure;
 mod errors;
 mod failures;
 mod fairness;
+mod ids;
 mod interfaces;
 mod jobs;
 mod kills;

@@ -24,6 +24,7 @@ mod copies;
 mod dice;
 mod erasure;
 mod formats;
+mod ids;
 mod key_events;
 mod locks;
 mod lookups;
