@@ -163,12 +163,48 @@ async fn an_accepted_change_starts_and_rolls_back_and_the_next_one_is_refused() 
 }
 
 #[tokio::test]
-async fn a_name_that_an_earlier_release_has_removed_is_not_taken_for_a_renamed_one() {
-    let site = Site::new(None);
+async fn a_name_that_may_follow_one_that_an_earlier_release_has_removed_starts_with_a_warning() {
+    let (site, warnings) = (Site::new(None), Warnings::record());
     fill(site.alone()).await;
     run(Shop { projection: None, module: None, ..Shop::FIRST }.add_to(site.alone())).await;
     let later = Shop { projection: Some("tops"), module: Some("mailer"), ..Shop::FIRST };
     run(later.add_to(site.alone())).await;
+    for advice in ["keep the name \"sales\"", "keep the module's name \"billing\""] {
+        assert!(warnings.text().contains(advice), "{}", warnings.text());
+    }
+}
+
+#[tokio::test]
+async fn a_return_to_a_former_field_starts_with_a_warning_if_data_has_the_later_one() {
+    let (site, warnings) = (Site::new(None), Warnings::record());
+    let (former, later) = (Version::of::<Owed, 1>(), Version::of::<Debt, 1>());
+    run((former.add_to)(site.alone())).await;
+    let app = (later.add_to)(site.alone()).start().await.unwrap();
+    (later.call)(&app, Some(json!({ "debt": 1000 }))).await;
+    stop(&app).await;
+    run((former.add_to)(site.alone())).await;
+    assert!(warnings.text().contains("`state.debt` is now named `owed`"), "{}", warnings.text());
+}
+
+#[tokio::test]
+async fn a_return_to_a_former_kind_starts_with_a_warning_if_the_later_one_has_data() {
+    let (site, warnings) = (Site::new(None), Warnings::record());
+    let former = Shop { kind: client::KIND, ..Shop::FIRST };
+    run(former.add_to(site.alone())).await;
+    fill(site.alone()).await;
+    run(former.add_to(site.alone())).await;
+    assert!(warnings.text().contains("name = \"Customer\""), "{}", warnings.text());
+}
+
+#[tokio::test]
+async fn a_release_that_is_refused_in_a_later_module_changes_no_entry() {
+    let site = Site::new(None);
+    fill(site.alone()).await;
+    let refused = Shop { kind: shops::kept_names::KIND, module: Some("invoicing"), ..Shop::FIRST };
+    refusal(refused.add_to(site.alone())).await;
+    let app = Shop::FIRST.add_to(site.alone()).start().await.unwrap();
+    assert_eq!(rows(&app).await, FIXTURE.trim_end());
+    stop(&app).await;
 }
 
 #[tokio::test]

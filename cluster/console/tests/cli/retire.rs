@@ -106,6 +106,7 @@ fn removed_names_go(site: Site) {
         UNION ALL SELECT 'pause ' || kind FROM umbel_pause UNION ALL SELECT 'cursor ' || name FROM umbel_cursor",
     );
     let others = [
+        "cursor events/billing/placed",
         "cursor events/mail/placed",
         "event topic/placed",
         "receipt ",

@@ -126,6 +126,20 @@ async fn a_purge_of_many_steps_erases_all_events_of_a_topic_without_subscribers(
     stop(&app).await;
 }
 
+async fn a_purge_erases_events_also_in_a_process_that_has_neither_published_nor_subscribed(
+    site: Site,
+) {
+    let app = site.start(&[customers()]).await;
+    place(&app, "grace", [1]).await;
+    until_rows(&app, 1, "umbel_event").await;
+    stop(&app).await;
+
+    let app = site.start_with(&format!("cluster.lease = '{SHORT_LEASE}'"), &[customers()]).await;
+    purge(&app, "grace").await;
+    until_rows(&app, 0, "umbel_event").await;
+    stop(&app).await;
+}
+
 async fn the_record_of_a_publisher_expires_with_the_last_copy_of_its_event(site: Site) {
     let modules = [customers(), failing()];
     let app = site.start(&modules).await;
@@ -148,5 +162,6 @@ on_both!(
     a_purge_erases_the_events_and_dead_letters_of_its_actor_and_no_others,
     a_purged_event_waits_for_its_subscribers_across_a_restart_and_later_ones_stay,
     a_purge_of_many_steps_erases_all_events_of_a_topic_without_subscribers,
+    a_purge_erases_events_also_in_a_process_that_has_neither_published_nor_subscribed,
     the_record_of_a_publisher_expires_with_the_last_copy_of_its_event,
 );
