@@ -7,9 +7,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::durable::Durable;
-use crate::durable::letter::Letter;
-use crate::durable::turn::Turn;
 use crate::limits::millis;
 use crate::store::{NewReceipt, Posted, Receipt, shard_of};
 
@@ -31,14 +28,6 @@ impl Publication {
     /// The number that is added to the receipt's `until`, so that the sweep of its kind never deletes it. The receipt
     /// must last as long as a dead letter with the event does.
     pub const UNTIL_OFFSET: i64 = 1 << 62;
-
-    /// Sends a letter to a topic, and lets the commit record that for at least the time `keep`.
-    pub fn send<A: Durable>(turn: &mut Turn<A>, letter: Letter, keep: Duration) {
-        if let Ok(posted) = &letter.0 {
-            turn.record.effects.topics.insert(posted.kind, keep);
-        }
-        turn.send(letter);
-    }
 
     /// Returns the receipt for mail that a turn of the actor `key` has sent to a topic.
     pub(crate) fn receipt(key: &str, turn: u64, posted: &Posted, keep: Duration) -> NewReceipt {

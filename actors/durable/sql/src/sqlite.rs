@@ -2,7 +2,7 @@
 
 pub(crate) mod erasure;
 mod list;
-mod log;
+pub(crate) mod log;
 mod pool;
 pub(crate) mod queues;
 pub(crate) mod statements;

@@ -253,6 +253,13 @@ impl SqlStore {
         sqlite::Target { pool: self.pools().writer(), values: self.0.values, is_shared }
     }
 
+    /// Empties the write-ahead log of a SQLite file, which keeps earlier versions of deleted rows.
+    pub(crate) async fn empty_log(&self) {
+        if self.postgres().is_none() {
+            sqlite::log::empty(self.database(), self.target()).await;
+        }
+    }
+
     /// Checks that SQLite can serve a deployment, and locks its file.
     pub(crate) fn lock(&self, deployment: Deployment) -> Result<(), String> {
         // The machines of a simulation can share a file, which takes the place of PostgreSQL.

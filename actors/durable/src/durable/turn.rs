@@ -22,6 +22,7 @@ use crate::engine::{Effects, Start};
 use crate::json;
 use crate::limits::{self, TURN_BYTES_MAX, TURN_ITEMS_MAX};
 use crate::options::Options;
+use crate::publication::Publication;
 use crate::store::{Posted, Store};
 use crate::when::When;
 
@@ -206,6 +207,16 @@ impl<A: Durable> Turn<A> {
     /// [`Failure`] is not, nor is a transient or unexpected failure of a service.
     pub fn refuse(&mut self, why: impl fmt::Display) {
         self.record.refusal = Some(why.to_string());
+    }
+}
+
+impl Publication {
+    /// Sends a letter to a topic, and lets the commit record that for at least the time `keep`.
+    pub fn send<A: Durable>(turn: &mut Turn<A>, letter: Letter, keep: Duration) {
+        if let Ok(posted) = &letter.0 {
+            turn.record.effects.topics.insert(posted.kind, keep);
+        }
+        turn.send(letter);
     }
 }
 
