@@ -12,6 +12,7 @@ mod rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ pub(crate) struct Catalog {
     declared: Mutex<BTreeMap<String, Arc<Declared>>>,
     /// The version with which each name has last passed a stage. So a restart or a reload needs no database.
     passed: Mutex<BTreeMap<(Stage, Name), Vec<String>>>,
+    /// True if entries have passed and are not stored, because another module was about to be refused.
+    has_postponed: AtomicBool,
 }
 
 /// The entries of one instance of a module.
@@ -88,10 +91,13 @@ impl Catalog {
         app.state::<Self>().order.get_or_init(|| plan.order().map(str::to_owned).collect());
     }
 
-    /// Marks the names that the program lacks, so that no later one is taken for their successor.
+    /// Stores the postponed entries. Marks the names that the program lacks, so that no later one is refused as their successor.
     pub(crate) async fn finish(app: &App) {
         let catalog = app.state::<Self>();
         let program = catalog.program(app, &[]);
+        if catalog.has_postponed.load(Ordering::Relaxed) {
+            review(app, &program, Subject::Entries(&program.entries, Stage::Late)).await;
+        }
         // An optional module that is down may have been refused.
         let is_whole = catalog.order().iter().all(|it| program.registered.contains(it));
         if is_whole && !program.entries.is_empty() {
@@ -168,6 +174,7 @@ impl Comparison {
         if !review.refusals.is_empty() {
             return Err(Failure::new(refusal(&review.refusals, &app.0.settings)));
         }
+        catalog.has_postponed.fetch_or(review.is_postponed, Ordering::Relaxed);
         catalog.passed.lock().extend(entries.into_iter().map(|it| (key(&it), it.known)));
         Ok(())
     }
@@ -199,11 +206,16 @@ async fn review_once(
 ) -> Result<Review, Failure> {
     let mut transaction = rows::begin(database).await?;
     let mut rows = Rows::read(database, &mut transaction, program).await?;
-    let review = match subject {
+    let mut review = match subject {
         Subject::Entries(entries, stage) => rows.review(entries, stage).await?,
         Subject::Removals => review::removals(program, &rows.entries),
     };
-    if review.refusals.is_empty() {
+    // A release that will not start must not become the newest version.
+    if matches!(subject, Subject::Entries(..)) && !review.writes.is_empty() {
+        review.is_postponed =
+            !rows.review(&program.entries, Stage::Late).await?.refusals.is_empty();
+    }
+    if review.refusals.is_empty() && !review.is_postponed {
         rows.write(&review.writes).await?;
     }
     transaction.commit().await?;

@@ -13,7 +13,7 @@ use super::defaults;
 use super::reading::Role;
 use crate::stored::StoredEvent;
 
-/// Maximum number of types to which a program can go back without a comparison.
+/// Maximum number of types to which a program can go back without a refusal.
 const KNOWN_MAX: usize = 256;
 
 /// A kind, a projection or a subscription.
@@ -104,7 +104,7 @@ impl Entry {
     }
 
     /// Returns whether the version of `declared` has started before.
-    pub(super) fn knows(&self, declared: &Self) -> bool {
+    fn knows(&self, declared: &Self) -> bool {
         declared.known.iter().all(|it| self.known.contains(it))
     }
 

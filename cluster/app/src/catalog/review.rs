@@ -42,6 +42,8 @@ pub(super) struct Review {
     pub(super) warnings: Vec<String>,
     /// The entries to store, unless there is a refusal.
     pub(super) writes: Vec<Entry>,
+    /// True if the writes wait, because another module will be refused.
+    pub(super) is_postponed: bool,
 }
 
 /// Some entries of a program, beside the stored ones.
@@ -77,8 +79,12 @@ pub(super) fn removals(program: &Program, stored: &Entries) -> Review {
 }
 
 impl Program {
+    fn has(&self, old: &Entry) -> bool {
+        self.entries.iter().any(|new| new.name == old.name)
+    }
+
     fn lacks(&self, old: &Entry) -> bool {
-        !old.is_removed && self.entries.iter().all(|new| new.name != old.name)
+        !old.is_removed && !self.has(old)
     }
 
     /// Returns whether an entry would be in this process if it still existed.
@@ -103,10 +109,12 @@ impl Change<'_> {
     pub(super) fn names_in_question(&self) -> BTreeSet<&Name> {
         let mut names = BTreeSet::new();
         for new in self.declared {
-            match self.stored.get(&new.name) {
-                Some(old) if old.knows(new) => {}
-                Some(_) => _ = names.insert(&new.name),
-                None => names.extend(self.predecessors(new).flat_map(|old| [&old.name, &new.name])),
+            let stored = self.stored.get(&new.name);
+            if stored.is_some_and(|old| old.version != new.version) {
+                names.insert(&new.name);
+            }
+            if stored.is_none_or(|old| old.is_removed) {
+                names.extend(self.predecessors(new).flat_map(|old| [&old.name, &new.name]));
             }
         }
         names
@@ -135,18 +143,19 @@ impl Change<'_> {
         let mut findings = Findings::default();
         let unused = Usage::default();
         let usage = |entry: &Entry| usages.get(&entry.name).unwrap_or(&unused);
-        match self.stored.get(&new.name) {
-            Some(old) if old.knows(new) => {}
-            Some(_) if self.stage == Stage::Late && new.name.is_kind() => {}
-            Some(old) => findings.compare(old, new, usage(new)),
-            // The name is older than the catalog.
-            None if usage(new).has_run(&new.name) => {}
-            None => {
-                for old in self.predecessors(new).filter(|old| usage(old).has_data(&old.name)) {
-                    let is_certain = self.is_gone(old) && resembles(old, new);
-                    if is_certain || self.stage != Stage::Early {
-                        findings.add(is_certain, renamed(old, new));
-                    }
+        let stored = self.stored.get(&new.name);
+        let is_compared = self.stage == Stage::Late && new.name.is_kind();
+        if let Some(old) = stored.filter(|old| old.version != new.version && !is_compared) {
+            findings.compare(old, new, usage(new));
+        }
+        // A name that has run without an entry is older than the catalog.
+        if stored.map_or(!usage(new).has_run(&new.name), |old| old.is_removed) {
+            for old in self.predecessors(new).filter(|old| usage(old).has_data(&old.name)) {
+                // A name that returns may be a rollback, and one that follows a removal may be unrelated.
+                let is_certain =
+                    stored.is_none() && !old.is_removed && self.is_gone(old) && resembles(old, new);
+                if is_certain || self.stage != Stage::Early {
+                    findings.add(is_certain, renamed(old, new));
                 }
             }
         }
@@ -157,11 +166,14 @@ impl Change<'_> {
         self.stored.values().filter(|old| self.program.lacks(old))
     }
 
-    /// Returns the missing entries of which `new` may be a later name.
+    /// Returns the missing and the removed entries of which `new` may be a later name.
     fn predecessors<'a>(&'a self, new: &'a Entry) -> impl Iterator<Item = &'a Entry> {
         let are_kinds = |old: &Entry| old.name.is_kind() && new.name.is_kind();
-        self.missing()
-            .filter(move |old| resembles(old, new) || (are_kinds(old) && self.is_gone(old)))
+        let missing = self
+            .missing()
+            .filter(move |old| resembles(old, new) || (are_kinds(old) && self.is_gone(old)));
+        let removed = self.stored.values().filter(|old| old.is_removed && !self.program.has(old));
+        missing.chain(removed.filter(move |old| resembles(old, new)))
     }
 
     /// Returns whether a missing entry cannot belong to another process.
@@ -271,8 +283,9 @@ impl Findings {
             let both = before.as_ref().zip(now.as_ref());
             let mut all =
                 both.map(|(before, now)| reading::problems(role, before, now)).unwrap_or_default();
-            // This type has run before, as that of a version which was rolled back to and then corrected.
+            // This type has run before, so the start may be a rollback.
             if old.known.contains(&new.version.digest(role)) {
+                all.retain(|it| it.is_certain);
                 all.iter_mut().for_each(|it| it.is_certain = false);
             }
             all
