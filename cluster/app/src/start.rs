@@ -89,6 +89,7 @@ async fn start(
         {
             crate::projections::allow_waits(&app);
             crate::catalog::Catalog::finish(&app).await;
+            crate::stored::sweeper::resume(&app);
         }
         Ok(app)
     });

@@ -11,7 +11,7 @@ mod event;
 mod inbox;
 mod publish;
 mod relay;
-mod sweeper;
+pub(crate) mod sweeper;
 mod topic;
 
 use std::collections::BTreeSet;

@@ -63,6 +63,14 @@ struct Subscribers {
 }
 
 impl Publications {
+    /// Returns whether a topic has ever run on the database.
+    ///
+    /// # Errors
+    /// Returns the error of the store.
+    pub async fn has_topics(&self) -> Result<bool, StoreError> {
+        Ok(self.0.count(sql::TOPICS, Vec::new()).await? > 0)
+    }
+
     /// Erases some events of purged actors that no subscriber needs. Returns `true` if more may be due.
     ///
     /// # Errors

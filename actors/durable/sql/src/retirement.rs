@@ -171,7 +171,10 @@ impl Retirement<'_> {
         }
         // The cursor outlasts the entry, so that a repetition still finds a projection.
         rows += change(DELETE_ENTRIES, &self.entries()).await?;
-        rows += change(DELETE_CURSORS, &[&source, &cursor]).await?;
+        // Without its cursor, a subscription that returns would handle the events of the last hour again.
+        if !matches!(self, Self::Subscription { .. }) {
+            rows += change(DELETE_CURSORS, &[&source, &cursor]).await?;
+        }
         store.empty_log().await;
         if followers().await? > 0 { Err(RetireError::Started) } else { Ok(rows) }
     }

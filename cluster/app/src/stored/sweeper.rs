@@ -1,5 +1,6 @@
 //! The task that erases the events of purged actors, and deletes the old records of their publishers.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -22,8 +23,30 @@ struct Sweeper {
     next_expiry: Instant,
 }
 
-/// Starts the sweeper, which runs until the application shuts down.
-pub(super) fn spawn(app: &App) {
+/// The start of an application's sweeper.
+#[derive(Default)]
+struct Started(OnceLock<()>);
+
+/// Starts the sweeper if the database has a topic, because no process may publish or subscribe to that any more.
+pub(crate) fn resume(app: &App) {
+    if app.require_database().is_err() {
+        return;
+    }
+    let app = app.clone();
+    tokio::spawn(async move {
+        // The sweeper reports a database that fails.
+        if Publications(app.store().clone()).has_topics().await.unwrap_or(true) {
+            start(&app);
+        }
+    });
+}
+
+/// Starts the sweeper unless it runs. It runs until the application shuts down.
+pub(super) fn start(app: &App) {
+    app.state::<Started>().0.get_or_init(|| spawn(app));
+}
+
+fn spawn(app: &App) {
     let system = app.system().clone();
     let sweeper = Sweeper {
         system: system.clone(),

@@ -44,18 +44,14 @@ impl Topic {
     }
 
     /// Runs the topic's kind in this process, until the process ends. Publishers do so too, so that events expire
-    /// without a subscriber. The first topic also starts the sweeper.
+    /// without a subscriber. It also starts the sweeper.
     ///
     /// The kind starts in the background, because the caller may have the only write transaction of SQLite.
     pub(super) fn run(self, app: &App) {
-        let running = app.state::<Running>();
-        let mut topics = running.0.lock();
-        if !topics.insert(self.name) {
+        if !app.state::<Running>().0.lock().insert(self.name) {
             return;
         }
-        if topics.len() == 1 {
-            sweeper::spawn(app);
-        }
+        sweeper::start(app);
         let system = app.system().clone();
         let durables = app.durables().clone();
         tokio::spawn(async move {

@@ -46,7 +46,7 @@ enum Name {
         /// The name of the projection
         name: String,
     },
-    /// Delete the cursor, the waiting events and the dead letters of a subscription
+    /// Delete the waiting events and the dead letters of a subscription, and stop reporting it
     Subscription {
         /// The subscribing module
         module: String,

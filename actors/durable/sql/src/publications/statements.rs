@@ -21,6 +21,11 @@ pub(crate) const ERASE_RECEIPTS: &str = "
         SELECT $12, id, id, digest, 0, answer FROM deleted WHERE starts_with(id, $13) ON CONFLICT DO NOTHING)
     SELECT json_build_array(CASE WHEN (SELECT count(*) FROM visited) = $10 THEN ARRAY[0, 0] END, 0)::text FROM step";
 
+/// Returns a row if a topic has a shard. `0` is the character after `/`.
+const HAS_TOPIC: &str =
+    "SELECT '1' FROM umbel_shard WHERE kind > 'topic/' AND kind < 'topic0' LIMIT 1";
+pub(super) const TOPICS: Sql = Sql::Query(HAS_TOPIC, HAS_TOPIC);
+
 /// Returns the receipts of one kind that are due.
 pub(super) const DUE: Sql = Sql::Query(
     "SELECT json_build_array(kind, key, id, digest, answer)::text FROM umbel_receipt
