@@ -54,6 +54,7 @@ pub(crate) struct Catalog {
     passed: Mutex<BTreeMap<(Stage, Name), Vec<String>>>,
     /// True if entries have passed and are not stored, because another module was about to be refused.
     has_postponed: AtomicBool,
+    has_started: AtomicBool,
 }
 
 /// The entries of one instance of a module.
@@ -94,6 +95,7 @@ impl Catalog {
     /// Stores the postponed entries. Marks the names that the program lacks, so that no later one is refused as their successor.
     pub(crate) async fn finish(app: &App) {
         let catalog = app.state::<Self>();
+        catalog.has_started.store(true, Ordering::Relaxed);
         let program = catalog.program(app, &[]);
         if catalog.has_postponed.load(Ordering::Relaxed) {
             review(app, &program, Subject::Entries(&program.entries, Stage::Late)).await;
@@ -134,6 +136,7 @@ impl Catalog {
             others,
             entries,
             is_alone,
+            has_started: self.has_started.load(Ordering::Relaxed),
             accepted: accepted.clone(),
         }
     }
@@ -211,7 +214,7 @@ async fn review_once(
         Subject::Removals => review::removals(program, &rows.entries),
     };
     // A release that will not start must not become the newest version.
-    if matches!(subject, Subject::Entries(..)) && !review.writes.is_empty() {
+    if !program.has_started && !review.writes.is_empty() {
         review.is_postponed =
             !rows.review(&program.entries, Stage::Late).await?.refusals.is_empty();
     }

@@ -21,6 +21,8 @@ pub(super) struct Program {
     pub(super) entries: Vec<Entry>,
     /// False if other programs may run beside it, with modules that it does not know.
     pub(super) is_alone: bool,
+    /// True once the application runs, so that a refusal concerns only one module.
+    pub(super) has_started: bool,
     pub(super) accepted: BTreeSet<String>,
 }
 
@@ -105,7 +107,7 @@ impl Program {
 }
 
 impl Change<'_> {
-    /// Returns the names whose data decides the review. For an unchanged program, there are none.
+    /// Returns the names whose data decides the review. For the newest version, there are none.
     pub(super) fn names_in_question(&self) -> BTreeSet<&Name> {
         let mut names = BTreeSet::new();
         for new in self.declared {

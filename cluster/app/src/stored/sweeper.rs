@@ -29,14 +29,19 @@ struct Started(OnceLock<()>);
 
 /// Starts the sweeper if the database has a topic, because no process may publish or subscribe to that any more.
 pub(crate) fn resume(app: &App) {
-    if app.require_database().is_err() {
+    if app.0.data.is_absent {
         return;
     }
     let app = app.clone();
     tokio::spawn(async move {
-        // The sweeper reports a database that fails.
-        if Publications(app.store().clone()).has_topics().await.unwrap_or(true) {
-            start(&app);
+        let publications = Publications(app.store().clone());
+        tokio::select! {
+            biased;
+            () = app.system().stopped() => {}
+            // The sweeper reports a database that fails.
+            found = publications.has_topics() => if found.unwrap_or(true) {
+                start(&app);
+            }
         }
     });
 }
