@@ -49,8 +49,12 @@ impl Rustc {
         let mut rustc = Self::new();
         let mut command =
             rustc.command(concat!(env!("CARGO_MANIFEST_DIR"), "/../actors/umbel/src/lib.rs"));
-        let dependencies =
-            rustc.dependencies[0].dependencies(&["tokio", "umbel_actors", "umbel_derive"]);
+        let dependencies = rustc.dependencies[0].dependencies(&[
+            "tokio",
+            "umbel_actors",
+            "umbel_derive",
+            "umbel_shapes",
+        ]);
         command.args(dependencies.iter().map(|it| external(&it.name, &it.library())));
         let output = command.arg("--crate-name=umbel").output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
