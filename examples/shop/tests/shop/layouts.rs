@@ -109,7 +109,8 @@ async fn while_ordering_is_down_the_catalog_answers_and_the_shop_recovers() {
     let (_, order) = shop.order(&wish).await;
     let killed = Instant::now();
     shop.kill("ordering").await;
-    let down = shop.client.get(shop.url("/ordering/orders")).send().await;
+    // The shop's client may still have a connection, which the kernel closes after the port.
+    let down = reqwest::get(shop.url("/ordering/orders")).await;
     assert!(down.unwrap_err().is_connect());
     assert_eq!(shop.stock("tea").await, 999);
     let (status, _) = shop.get("/catalog/items").await;
