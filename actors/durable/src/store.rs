@@ -212,6 +212,7 @@ pub enum StoreError {
         shard: u8,
     },
     /// The database refuses a value of the commit, for example because of a unique index.
+    // `DurableError::violated_index` reads this text.
     #[error("the database has rejected a value: {0}")]
     Rejected(String),
     /// Another transaction has locked rows of these keys. The commit can succeed without their turns.

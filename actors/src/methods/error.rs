@@ -43,6 +43,7 @@ pub enum Error<E = Never> {
 #[non_exhaustive]
 pub enum DurableError {
     /// The handler has failed, panicked or missed its deadline, or one of its values cannot be stored.
+    /// [`violated_index`](Self::violated_index) recognizes a value that is not unique.
     #[error("the turn has failed and was undone: {0}")]
     Failed(String),
     /// The holder cannot decode the stored state. The state is unchanged.
@@ -88,6 +89,16 @@ impl<E> Error<E> {
             Self::Ask(why) => why.was_not_handled(),
             Self::Service(why) => why.was_not_handled,
             Self::Durable(why) => why.was_not_handled(),
+        }
+    }
+
+    /// Returns the name of the unique index that the turn of a durable actor has violated: see
+    /// [`DurableError::violated_index`].
+    #[must_use]
+    pub fn violated_index(&self) -> Option<&str> {
+        match self {
+            Self::Durable(why) => why.violated_index(),
+            _ => None,
         }
     }
 
@@ -144,6 +155,23 @@ impl DurableError {
             }
             Self::Unknown(_) => ErrorClass::Unknown,
         }
+    }
+
+    /// Returns the name of the unique index that the turn has violated, if that is why it has [failed](Self::Failed).
+    ///
+    /// An index on the states, such as one on `(state->>'email')`, has the same name on SQLite and PostgreSQL. For
+    /// an index on plain columns, SQLite reports those instead, as in `person.email`.
+    #[must_use]
+    pub fn violated_index(&self) -> Option<&str> {
+        // SQLite names the index only in its message, and `Failed` has only a text, also between nodes.
+        // So this function reads the texts of the stores, and these never change.
+        let Self::Failed(why) = self else { return None };
+        let text = why.strip_prefix("the database has rejected a value: ")?;
+        if let Some(rest) = text.strip_prefix("duplicate key value violates unique constraint \"") {
+            return rest.split('"').next();
+        }
+        let subject = text.strip_prefix("UNIQUE constraint failed: ")?;
+        subject.strip_prefix("index '").map_or(Some(subject), |it| it.strip_suffix('\''))
     }
 
     /// Returns the error of a call that a purge has ended. Nodes compare its text, so that never changes.

@@ -47,6 +47,9 @@ const LOCKED: &str = "UM002";
 /// The state after a wait for a lock has timed out.
 const LOCK_TIMEOUT: &str = "55P03";
 
+/// The state after a unique index has refused a row.
+const UNIQUE_VIOLATION: &str = "23505";
+
 /// The beginnings of the states that can also follow a commit: a pooler's loss of its server, a shutdown,
 /// a failure of the system, an internal error, and `statement_completion_unknown`.
 const UNSURE: [&str; 5] = ["08", "57P", "58", "XX", "40003"];
@@ -74,8 +77,17 @@ pub(crate) fn of_postgres(why: &Error) -> StoreError {
             }
         }
         _ if is_in(&OF_THE_SERVER) => StoreError::Unavailable(text),
-        _ => StoreError::Rejected(text),
+        _ => match error.constraint().filter(|_| error.code() == UNIQUE_VIOLATION) {
+            Some(index) => StoreError::Rejected(unique_violation(index, &text)),
+            None => StoreError::Rejected(text),
+        },
     }
+}
+
+/// Returns a text that `DurableError::violated_index` can read, whatever the language of the server's own text.
+fn unique_violation(index: &str, own: &str) -> String {
+    let english = format!("duplicate key value violates unique constraint \"{index}\"");
+    if own == english { english } else { format!("{english}: {own}") }
 }
 
 pub(crate) fn is_lock_timeout(why: &Error) -> bool {
