@@ -1,4 +1,5 @@
 mod calls;
+mod refusal;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -26,11 +27,13 @@ const TEXT_BYTES_MAX: u64 = 4096;
 /// ```
 ///
 /// # Errors of calls
-/// `?` converts the error of a call to an actor or a service, or a database's `OperationError`:
+/// `?` converts the error of a call to an actor, a service or a database:
 ///
 /// | the call | status |
 /// |---|---|
-/// | was refused by the method | 409 |
+/// | was refused by the method with a `Problem` | that of the problem |
+/// | was refused by the method with another error | 409 |
+/// | has violated a unique index | 409 |
 /// | had an invalid value, or the id of another call | 422 |
 /// | was not executed | 503, with `Retry-After` |
 /// | has an unknown outcome | 504 |
@@ -48,7 +51,43 @@ const TEXT_BYTES_MAX: u64 = 4096;
 /// other errors at the level `debug`. The field `unsaid` of the next warning counts them.
 ///
 /// The error of a feed gives 503 if it was interrupted, 422 for a false position, and 410 for a
-/// position that has expired or was lost in a restore.
+/// position that has expired or was lost in a restore. The error of a projection gives 504 if its data is
+/// not up to date yet, and otherwise 500.
+///
+/// The client never sees SQL or the name of an index. A `sqlx::Error::RowNotFound` gives 500: use
+/// `fetch_optional`, and choose the status.
+///
+/// # A refusal that chooses its status
+/// A method can return a problem as its error. With a status below 500 it is a refusal, and the client gets it
+/// unchanged: also from another node, and from the stored answer of a call with an id.
+///
+/// ```
+/// use umbel::http::Problem;
+/// use umbel::http::axum::http::StatusCode;
+///
+/// struct Article { author: String, text: String }
+///
+/// #[umbel::actor]
+/// impl Article {
+///     pub fn edit(&mut self, user: String, text: String) -> Result<(), Problem> {
+///         if user != self.author {
+///             return Err(Problem::new(StatusCode::FORBIDDEN).detail("only the author may edit"));
+///         }
+///         self.text = text;
+///         Ok(())
+///     }
+/// }
+///
+/// async fn edit(article: ArticleRef, user: String, text: String) -> Result<(), Problem> {
+///     Ok(article.edit(user, text).await?)
+/// }
+/// # fn main() {}
+/// ```
+///
+/// With a status from 500, the method has failed, and the client gets only 504 for that status, or else 500.
+///
+/// If the method should not know HTTP, keep its own error type `E`, and implement `From<E>` for `Problem`.
+/// The handler then writes `.map_err(|why| why.map(Problem::from))?`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Problem {
     status: StatusCode,

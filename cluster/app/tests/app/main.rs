@@ -23,5 +23,6 @@ mod pgbouncer;
 mod presence;
 mod processes;
 mod projections;
+mod refusals;
 mod replicas;
 mod stored;

@@ -3,6 +3,7 @@
 //! There is no conversion from every `Error`, because it would conflict with those that programs
 //! write for their own types.
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::error::Error as StdError;
 use std::fmt::Display;
@@ -17,7 +18,11 @@ use umbel_actors::methods::{DurableError, Error, ErrorClass};
 use umbel_actors::supervision::__private::{causes, with_causes};
 use umbel_actors::{AskError, TellError};
 #[cfg(feature = "database")]
-use umbel_database::OperationError;
+use umbel_database::{AcquireError, OperationError, sqlx};
+#[cfg(feature = "durable")]
+use umbel_durable::StoreError;
+#[cfg(feature = "durable")]
+use umbel_durable_sql::ProjectError;
 #[cfg(feature = "services")]
 use umbel_services::{CallError, Failure};
 
@@ -39,6 +44,16 @@ fn warn(outcome: &'static str, why: &dyn Display) {
 fn refused(why: impl Display) -> Problem {
     tracing::info!(%why, "a request's call was refused");
     Problem::new(StatusCode::CONFLICT).detail("the request was refused")
+}
+
+/// Logs the problem that a method has chosen, and returns it.
+fn chosen(problem: Problem) -> Problem {
+    tracing::info!(why = %problem, "a request's call was refused");
+    problem
+}
+
+fn taken(why: impl Display) -> Problem {
+    refused(why).detail("a value of the request is already in use")
 }
 
 fn invalid(why: impl Display) -> Problem {
@@ -84,8 +99,11 @@ impl<E: Display + 'static> From<Error<E>> for Problem {
                 why.clone().into()
             }
             Error::Failed(ref why) => {
+                if let Some(problem) = (why as &dyn Any).downcast_ref::<Self>() {
+                    return chosen(problem.clone());
+                }
                 #[cfg(feature = "services")]
-                if let Some(failure) = (why as &dyn std::any::Any).downcast_ref::<Failure>() {
+                if let Some(failure) = (why as &dyn Any).downcast_ref::<Failure>() {
                     return failure.clone().into();
                 }
                 match guess::class_of::<E>() {
@@ -133,6 +151,7 @@ impl From<DurableError> for Problem {
     fn from(why: DurableError) -> Self {
         match why {
             DurableError::Invalid(_) => invalid(why),
+            _ if why.violated_index().is_some() => taken(why),
             DurableError::IdReused => {
                 invalid(why).detail("the idempotency key was used for another request")
             }
@@ -159,6 +178,9 @@ impl From<CallError> for Problem {
 impl From<Failure> for Problem {
     fn from(why: Failure) -> Self {
         match (why.class(), &why.code) {
+            (ErrorClass::Refused, _) if let Some(problem) = why.details::<Self>() => {
+                chosen(problem)
+            }
             (ErrorClass::Refused, Some(code))
                 if why.details::<serde::de::IgnoredAny>().is_none() =>
             {
@@ -180,12 +202,53 @@ impl From<OperationError> for Problem {
 }
 
 #[cfg(feature = "database")]
+impl From<AcquireError> for Problem {
+    fn from(why: AcquireError) -> Self {
+        OperationError::Acquire(why).into()
+    }
+}
+
+#[cfg(feature = "database")]
+impl From<sqlx::Error> for Problem {
+    fn from(why: sqlx::Error) -> Self {
+        if matches!(why, sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed) {
+            return not_executed(why);
+        }
+        // The statement may have been outside a transaction, or a commit.
+        let why = OperationError::of_commit(why);
+        match why {
+            OperationError::Failed(_) if why.is_of_availability() => not_executed(why),
+            _ => why.into(),
+        }
+    }
+}
+
+#[cfg(feature = "database")]
+fn is_unique_violation(why: &sqlx::Error) -> bool {
+    why.as_database_error().is_some_and(|it| it.is_unique_violation())
+}
+
+#[cfg(feature = "database")]
 fn of_operation(why: &OperationError) -> Problem {
     match why {
+        OperationError::Failed(cause) if is_unique_violation(cause) => taken(why),
         _ if !why.is_of_availability() => Problem::internal(why),
         OperationError::Acquire(_) | OperationError::NoAnswer { .. } => not_executed(why),
         // `Failed` may come from `Database::run`, whose earlier statements stay committed.
         _ => unknown(why),
+    }
+}
+
+#[cfg(feature = "durable")]
+impl From<ProjectError> for Problem {
+    fn from(why: ProjectError) -> Self {
+        match why {
+            // The request may have written before it waited, so 503 would invite a repetition.
+            ProjectError::Store(StoreError::Unavailable(_) | StoreError::Unknown(_)) => {
+                unknown(why).detail("the data is not up to date yet")
+            }
+            _ => Self::internal(why),
+        }
     }
 }
 
@@ -201,8 +264,14 @@ fn of_any(why: &(dyn StdError + 'static)) -> Problem {
     if let Some(why) = why.downcast_ref::<OperationError>() {
         return of_operation(why);
     }
+    #[cfg(feature = "database")]
+    if why.downcast_ref::<sqlx::Error>().is_some_and(is_unique_violation) {
+        return taken(why);
+    }
     let known = [
+        of::<Problem>,
         of::<Error>,
+        of::<Error<Problem>>,
         of::<AskError>,
         of::<DurableError>,
         of::<FeedError>,

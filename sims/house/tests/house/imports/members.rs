@@ -110,7 +110,15 @@ pub(super) const TABLE: &[Member] = &[
     Member {
         name: "umbel-http",
         folder: "actors/support/http",
-        ours: &["umbel-actors", "umbel-services", "umbel-database", "umbel-derive", "umbel-secret"],
+        ours: &[
+            "umbel-actors",
+            "umbel-services",
+            "umbel-database",
+            "umbel-durable",
+            "umbel-durable-sql",
+            "umbel-derive",
+            "umbel-secret",
+        ],
         ours_in_tests: &[],
         others: None,
     },
