@@ -28,6 +28,7 @@
 //! | [`Durables`] | running kinds of actors on a store |
 //! | [`Actors`] | calling them; their events and dead letters |
 //! | [`Turn`], [`When`] | messages, reminders and events in a handler |
+//! | [`TestTurn`] | a unit test of a method, without a store |
 //! | [`Options`] | concurrency, attempts and resources |
 //! | [`Durable`] | an actor with a message type of its own, and changes of the stored state |
 //! | [`store`] | the interface of a database |
@@ -69,6 +70,7 @@ mod stage;
 pub mod store;
 mod survey;
 mod tells;
+mod test_turn;
 mod uses;
 mod variants;
 mod when;
@@ -102,6 +104,7 @@ pub use self::options::{Failover, Options};
 pub use self::pauses::Keys;
 #[doc(no_inline)]
 pub use self::store::{MemoryStore, Store, StoreError, Which};
+pub use self::test_turn::TestTurn;
 pub use self::when::When;
 
 /// Items for Umbel's own crates. They can change in any release.

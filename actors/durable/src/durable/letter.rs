@@ -11,7 +11,7 @@ use crate::{DurableError, json, limits};
 /// A message for a durable actor, which [`Turn::send`](crate::Turn::send) and similar functions store.
 ///
 /// A call through a handle converts to it: `turn.send(turn.to::<Stock>("tea").reserve(3))`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "a letter is not sent until you pass it to `Turn::send`"]
 pub struct Letter(pub(crate) Result<Posted, String>);
 

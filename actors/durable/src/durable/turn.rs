@@ -32,6 +32,8 @@ use crate::when::When;
 /// and gets the result as a message in a later turn.
 ///
 /// If a value cannot be stored or a limit is exceeded, the turn fails when its handler has returned.
+///
+/// A unit test passes a [`TestTurn`](crate::TestTurn) in its place.
 pub struct Turn<A> {
     pub(crate) record: Record,
     actor: PhantomData<fn(A)>,
@@ -41,7 +43,7 @@ pub struct Turn<A> {
 pub(crate) struct Record {
     pub(crate) setting: Arc<Setting>,
     pub(crate) start: Start,
-    now: Duration,
+    pub(crate) now: Duration,
     pub(crate) effects: Effects,
     pub(crate) is_deleted: bool,
     /// True once a method of the attribute has returned. Any other handler has `&mut self` also for a read.

@@ -15,6 +15,7 @@ mod methods;
 mod order;
 mod overlaps;
 mod owners;
+mod plain_values;
 mod reading;
 mod reminders;
 mod script;
