@@ -35,7 +35,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The function of a projection, as for [`SqlStore::follow`].
 ///
 /// Each `async fn(&mut AnyConnection, &Page) -> Result<(), durable::Failure>` implements this trait. So does an async
-/// closure that names these types and can be cloned.
+/// closure that can be cloned, and that names the types of its parameters:
+/// `async |connection: &mut AnyConnection, page: &Page| { .. }`.
 pub trait Projection: Clone + Send + Sync + 'static {
     /// Calls the function.
     #[doc(hidden)]
@@ -46,7 +47,7 @@ pub trait Projection: Clone + Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<(), durable::Failure>>;
 }
 
-impl<P: for<'a> Call<'a> + Clone + Send + Sync + 'static> Projection for P {
+impl<P: for<'a> FnWithExplicitParameterTypes<'a> + Clone + Send + Sync + 'static> Projection for P {
     fn apply_page<'a>(&self, connection: &'a mut AnyConnection, page: &'a Page) -> Applied<'a> {
         self.clone().boxed_call(connection, page)
     }
@@ -55,13 +56,25 @@ impl<P: for<'a> Call<'a> + Clone + Send + Sync + 'static> Projection for P {
 type Applied<'a> = BoxFuture<'a, Result<(), durable::Failure>>;
 
 /// A function whose future is `Send`, which a bound with `AsyncFn` cannot require.
-trait Call<'a> {
+///
+/// The name is advice: for a closure without types, the compiler only reports that this trait is "not general enough".
+trait FnWithExplicitParameterTypes<'a> {
     fn boxed_call(self, connection: &'a mut AnyConnection, page: &'a Page) -> Applied<'a>;
 }
 
-impl<'a, P, F> Call<'a> for P
+/// The result of a projection. The compiler gives advice for a missing trait, but not for a wrong `Output`.
+#[diagnostic::on_unimplemented(
+    message = "a projection must return `Result<(), umbel::durable::Failure>`",
+    note = "its error is `umbel::durable::Failure`, and not the `Failure` of services and modules"
+)]
+trait PageResult {}
+
+impl PageResult for Result<(), durable::Failure> {}
+
+impl<'a, P, F> FnWithExplicitParameterTypes<'a> for P
 where
     P: FnOnce(&'a mut AnyConnection, &'a Page) -> F,
+    F::Output: PageResult,
     F: Future<Output = Result<(), durable::Failure>> + Send + 'a,
 {
     fn boxed_call(self, connection: &'a mut AnyConnection, page: &'a Page) -> Applied<'a> {

@@ -99,6 +99,11 @@ fn a_mistake_in_a_durable_actor_gets_advice() {
 }
 
 #[test]
+fn a_mistake_in_the_function_of_a_projection_gets_advice() {
+    check(&Rustc::new(), "mistakes/projections.rs", &UNUSED);
+}
+
+#[test]
 fn a_stream_that_borrows_or_has_no_host_gets_advice() {
     check(&Rustc::new(), "mistakes/streams.rs", &UNUSED);
 }
