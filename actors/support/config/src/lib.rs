@@ -38,6 +38,11 @@ mod toml;
 mod tree;
 mod yaml;
 
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::tree::section::{merge_variables, read_exactly};
+}
+
 pub use duration::{
     duration, duration_or_zero, optional_duration, optional_duration_or_zero, parse_duration,
 };

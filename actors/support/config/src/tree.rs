@@ -2,6 +2,7 @@
 
 mod deserialize;
 mod scalar;
+pub(crate) mod section;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,6 +25,8 @@ pub struct Tree {
     /// The original text of a variable that contains a list or a table. It is used if the key
     /// expects a text.
     pub(crate) text: Option<Box<str>>,
+    /// True if a struct refuses unknown keys, even without serde's `deny_unknown_fields`.
+    pub(crate) is_exact: bool,
     pub(crate) value: Value,
 }
 
@@ -51,7 +54,7 @@ pub(crate) type Table = BTreeMap<String, (Tree, Tree)>;
 
 impl Tree {
     pub(crate) fn new(place: Place, value: Value) -> Self {
-        Self { place, written: None, text: None, value }
+        Self { place, written: None, text: None, is_exact: false, value }
     }
 
     /// Creates an entry of a [`Table`].

@@ -296,9 +296,16 @@ impl<'de> Deserializer<'de> for &'de Tree {
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
-        _: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault> {
+        if self.is_exact
+            && let Value::Table(table) = &self.value
+            && let Some((unknown, (key, value))) =
+                table.iter().find(|(key, _)| !fields.contains(&key.as_str()))
+        {
+            return Err(Fault::unknown_field(unknown, fields).at(key).under(unknown, value));
+        }
         match self.word() {
             Some(date) if name == DATE.0 => {
                 let date = MapDeserializer::new(std::iter::once((DATE.1, date)));
