@@ -30,6 +30,11 @@ pub trait View: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the background tasks that fail and are retried. It is called once a second.
+    fn failing_tasks(&self) -> Vec<FailingTask> {
+        Vec::new()
+    }
+
     /// Reloads the subject of a row. Returns `None` if this view has nothing to reload by that name.
     fn reload(self: Arc<Self>, _name: &str) -> Option<BoxFuture<'static, Result<(), String>>> {
         None
@@ -79,6 +84,19 @@ pub struct Trouble {
     pub next: &'static str,
     /// True if an operator who asks about the database should find this condition.
     pub blames_database: bool,
+}
+
+/// A background task that a [`View`] reports.
+#[derive(Debug)]
+pub struct FailingTask {
+    /// The name of its module.
+    pub module: String,
+    /// The name of the task.
+    pub name: String,
+    /// Number of its failures in a row.
+    pub failures: u64,
+    /// The text of the last one.
+    pub last_error: String,
 }
 
 /// The counters of a topic.

@@ -12,8 +12,8 @@ pub(crate) mod ownership;
 pub(crate) use self::cluster::{SETTLED_MS, Standing, Witnesses, cluster};
 pub(crate) use self::link::{link, merge};
 pub(crate) use self::node::{
-    PAUSE_MS, STUCK_MS, actor, alone, certificate, dead_letters, gave_up, is_near_limit, late,
-    paused, refused, restarts, same_failure, topic_loses, trouble, unhealthy,
+    PAUSE_MS, STUCK_MS, actor, alone, certificate, dead_letters, failing_task, gave_up,
+    is_near_limit, late, paused, refused, restarts, same_failure, topic_loses, trouble, unhealthy,
 };
 use crate::collect::sort;
 use crate::compat;
@@ -27,7 +27,7 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 pub(crate) const COUNTED_MAX: usize = 100;
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 51] = [
+pub(crate) const NAMES: [&str; 52] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -51,6 +51,7 @@ pub(crate) const NAMES: [&str; 51] = [
     "credit_used_up",
     "restarts_near_limit",
     "same_failure",
+    "failing_task",
     "gave_up",
     "unhealthy",
     "topic_loses",

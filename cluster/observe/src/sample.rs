@@ -197,6 +197,8 @@ impl Sampler {
                     .into_iter()
                     .map(|trouble| rules::trouble(&observer.me, kind, trouble)),
             );
+            let tasks = view.failing_tasks().into_iter().take(COUNTED_MAX);
+            findings.extend(tasks.map(|task| rules::failing_task(&observer.me, &task)));
             if kind == "modules" {
                 view.rows(&mut |row| _ = self.modules.insert(row.name, row.epoch));
             }

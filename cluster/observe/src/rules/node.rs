@@ -1,6 +1,6 @@
 //! The rules that a node applies to itself.
 
-use umbel_actors::__private::inspect::{Occupant, Trouble};
+use umbel_actors::__private::inspect::{FailingTask, Occupant, Trouble};
 use umbel_protocol::SeedView;
 
 use crate::observed::Lateness;
@@ -133,6 +133,18 @@ pub(crate) fn same_failure(node: &str, path: &str, (text, times): (&str, u64)) -
             .consequence("Each failure loses its state and the message in progress, and uses up a restart.")
             .next(&format!("See its supervisor's limit: `umbel tree {}`", quoted(path)))
     })
+}
+
+pub(crate) fn failing_task(node: &str, task: &FailingTask) -> Finding {
+    let (module, name) = (clean(&task.module), clean(&task.name));
+    let times = count(task.failures, "time");
+    let title = format!("The task {name} of {module} on {node} has failed {times} in a row.");
+    Finding::warning("failing_task", "modules", title)
+        .about(&format!("{module}/{name}"), &[node])
+        .cause("Its code has a fault, or something that it uses is unavailable.")
+        .evidence(format!("Its last error: {}", clean(&task.last_error)))
+        .consequence("Its work is late. It is tried again without a limit, and the rest of its module keeps running.")
+        .next(&format!("Remove the cause. To try again at once: `umbel reload {}`", quoted(&module)))
 }
 
 pub(crate) fn gave_up(node: &str, tree: &str, why: &str) -> Finding {
