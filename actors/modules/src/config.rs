@@ -2,6 +2,7 @@
 
 #[doc(hidden)]
 mod app;
+mod sections;
 
 use std::collections::{BTreeMap, BTreeSet};
 #[cfg(feature = "database")]
@@ -21,6 +22,7 @@ use umbel_config::{Source, Tree, environment, translate_sage};
 use umbel_services::{ConfigError, ConfigFormat, ConfigReader, ServicesConfig};
 
 pub use self::app::{AppSection, ClusterSection, Mode, ObserveSection};
+pub(crate) use self::sections::spelling;
 
 /// The prefix of environment variables that override the configuration file.
 pub const ENVIRONMENT_PREFIX: &str = "UMBEL_RUNTIME_";
@@ -45,10 +47,9 @@ pub const ENVIRONMENT_PREFIX: &str = "UMBEL_RUNTIME_";
 /// # Ok::<(), umbel::modules::ConfigError>(())
 /// ```
 ///
-/// Environment variables are in upper case without hyphens. A module can therefore be configured
-/// there only if its name consists of lower case letters, digits and `_`. Unknown keys are refused
-/// with their line. `Debug` shows only the names of the modules' sections, so that no secret is
-/// printed by mistake.
+/// A variable has a module's name in upper case, with `_` for `-`: `MY_SHOP` for `my-shop`. Unknown
+/// keys are refused with their line. `Debug` shows only the names of the modules' sections, so that
+/// no secret is printed by mistake.
 #[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 #[non_exhaustive]
@@ -177,6 +178,8 @@ pub struct HttpConfig {
     pub connections: Option<NonZeroUsize>,
     /// Maximum number of [clients that read feeds](umbel_http::HttpServerBuilder::readers).
     pub readers: Option<NonZeroUsize>,
+    /// The only [foreign origins](umbel_http::HttpServerBuilder::origins) that may open WebSockets.
+    pub origins: Option<Vec<String>>,
     /// Maximum time until the response to a request begins.
     #[serde(default, deserialize_with = "optional_duration")]
     pub deadline: Option<Duration>,
@@ -297,6 +300,7 @@ impl HttpConfig {
             admin: None,
             connections: None,
             readers: None,
+            origins: None,
             deadline: None,
             head_wait: None,
             head_bytes_max: None,

@@ -9,10 +9,11 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
 use umbel_actors::System;
+use umbel_config::__private::read_exactly;
 use umbel_derive::DebugAsDisplay;
 use umbel_services::ServiceManager;
 
-use crate::config::RuntimeConfig;
+use crate::config::{ENVIRONMENT_PREFIX, RuntimeConfig, spelling};
 use crate::events::Events;
 use crate::offers::OfferError;
 use crate::options::RuntimeOptions;
@@ -269,6 +270,25 @@ impl ModuleContext {
     pub(crate) fn options(&self) -> &RuntimeOptions {
         &self.resources.options
     }
+}
+
+/// Reads a module's section as [`ModuleContext::config`] does, and refuses written keys that `T` lacks.
+///
+/// # Errors
+/// Returns a [`SectionError`], which also says where the settings are written.
+pub fn exact_config<T: DeserializeOwned>(context: &ModuleContext) -> Result<T, SectionError> {
+    let module = context.name();
+    let read = match context.settings.written(module) {
+        Some(written) => read_exactly(written).map_err(|problem| problem.to_string()),
+        None => context.config().map_err(|error| error.why),
+    };
+    read.map_err(|why| SectionError {
+        module: module.to_owned(),
+        why: format!(
+            "{why}; set each key under `[modules.{module}]`, or as {ENVIRONMENT_PREFIX}MODULES__{}__KEY",
+            spelling(module)
+        ),
+    })
 }
 
 impl fmt::Debug for ModuleContext {

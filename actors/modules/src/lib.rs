@@ -148,12 +148,16 @@ mod view;
 
 #[doc(hidden)]
 pub mod __private {
+    #[cfg(feature = "http")]
+    pub use crate::builder::change_server;
     #[cfg(feature = "database")]
     pub use crate::builder::migrations;
     pub use crate::builder::register_only;
     pub use crate::config::{AppSection, ClusterSection, Mode, ObserveSection};
+    pub use crate::context::exact_config;
     pub use crate::options::SHUTDOWN_DELAY;
     pub use crate::part::Part;
+    pub use crate::runtime::failure_advice;
 }
 
 /// Former documentation. It has no items.

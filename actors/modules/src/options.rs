@@ -6,6 +6,9 @@ use umbel_actors::supervision::Intensity;
 /// The default shutdown delay in Kubernetes and in a cluster. A load balancer needs up to this time to stop sending requests.
 pub const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
 
+/// The least back-off of an optional module or a task that keeps failing.
+pub(crate) const RETRY_MIN: Duration = Duration::from_millis(100);
+
 /// Time limits and restart limits of a runtime's modules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuntimeOptions {
@@ -62,6 +65,11 @@ impl RuntimeOptions {
             .into_iter()
             .fold(Duration::ZERO, Duration::saturating_add)
     }
+}
+
+/// Returns the back-off for a child whose attempts no restart limit ends, and which must not spin.
+pub(crate) fn endless(backoff: Backoff) -> Backoff {
+    if backoff.ceiling(u32::MAX) < RETRY_MIN { Backoff::constant(RETRY_MIN) } else { backoff }
 }
 
 /// The policy for modules that require the one to be unloaded.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use umbel_actors::supervision::Intensity;
-use umbel_actors::{Actor, Address, ChildOptions, ChildSpec, Message, Strategy};
+use umbel_actors::{Actor, Address, Backoff, ChildOptions, ChildSpec, Message, Strategy};
 use umbel_services::{Failure, Service, ServiceHost, ServiceView};
 
 use crate::context::ModuleContext;
@@ -24,7 +24,7 @@ pub struct Registration {
     pub(crate) offers: Offers,
     pub(crate) handlers: Vec<(&'static str, EventOptions, Handler)>,
     pub(crate) parts: Vec<Arc<dyn Part>>,
-    pub(crate) tasks: Vec<(String, Work)>,
+    pub(crate) tasks: Vec<TaskSpec>,
     #[cfg(feature = "http")]
     pub(crate) routers: Vec<axum::Router>,
     pub(crate) strategy: Strategy,
@@ -36,6 +36,15 @@ pub struct Registration {
 /// The handler of a topic's events.
 pub(crate) type Handler =
     Arc<dyn Fn(Occurrence) -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>;
+
+/// The declaration of a background task.
+#[derive(Clone)]
+pub(crate) struct TaskSpec {
+    pub(crate) name: String,
+    pub(crate) work: Work,
+    /// The back-off of a task that is restarted without a limit.
+    pub(crate) retries: Option<Backoff>,
+}
 
 /// The body of a background task.
 pub(crate) type Work =
@@ -118,7 +127,8 @@ impl Registration {
     }
 
     /// Adds a background task, which begins when this instance serves. After an error or a panic, it is
-    /// restarted like any child of the module.
+    /// restarted like any child of the module. If it keeps failing, the module fails, and in the end the
+    /// runtime. Use [`retrying_task`](Self::retrying_task) if the module can work without the task.
     ///
     /// The task should return at [`ModuleContext::retiring`]. A reload, an unload and a shutdown wait for it
     /// as they do for a request, and then cut it off.
@@ -130,10 +140,34 @@ impl Registration {
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        if self.tasks.iter().any(|(other, _)| other == name) {
+        self.add_task(name, None, Arc::new(move |context| Box::pin(run(context))))
+    }
+
+    /// Adds a background task that is restarted after each error or panic, without a limit. Its failures
+    /// restart nothing else, and the module stays healthy. In all other respects it is a [`task`](Self::task).
+    ///
+    /// `backoff` sets the delays between its attempts. If its longest delay is below 100 ms, each delay is 100 ms.
+    /// A reload, an unload and a shutdown do not wait for a delay. A task that returns `Ok` is not restarted.
+    ///
+    /// `umbel status` shows the number of its failures and the last error, until an attempt has returned `Ok`
+    /// or has run for a minute.
+    pub fn retrying_task<F>(
+        &mut self,
+        name: &str,
+        backoff: Backoff,
+        run: impl Fn(ModuleContext) -> F + Send + Sync + 'static,
+    ) -> &mut Self
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.add_task(name, Some(backoff), Arc::new(move |context| Box::pin(run(context))))
+    }
+
+    fn add_task(&mut self, name: &str, retries: Option<Backoff>, work: Work) -> &mut Self {
+        if self.tasks.iter().any(|other| other.name == name) {
             self.refuse(format!("it registers task '{name}' twice"));
         }
-        self.tasks.push((name.to_owned(), Arc::new(move |context| Box::pin(run(context)))));
+        self.tasks.push(TaskSpec { name: name.to_owned(), work, retries });
         self
     }
 

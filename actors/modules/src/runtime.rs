@@ -2,7 +2,7 @@
 //!
 //! Each layer imports only the ones before it:
 //! * `admin_token`, `availability`, `parts`, `requests`, `retiring` and `unloading` hold data;
-//! * `lifecycle`, `background` and `pump` are the actors in an `instance`, `http` mounts its routes, and `loaded`
+//! * `lifecycle`, `background`, `task` and `pump` are the actors in an `instance`, `http` mounts its routes, and `loaded`
 //!   switches from one instance to the next;
 //! * `table` lists the loaded modules, and `shared` is the whole state;
 //! * `change`, `sections`, `operation`, `unload` and `shutdown` change that state;
@@ -34,6 +34,7 @@ mod shared;
 mod shutdown;
 mod start;
 mod table;
+mod task;
 mod unload;
 mod unloading;
 
@@ -370,6 +371,12 @@ impl Runtime {
         let how = ended.wait_for(Option::is_some).await.ok().and_then(|how| *how);
         how.unwrap_or(Ended::Failed)
     }
+}
+
+/// Returns advice on a task that was failing when the runtime [failed](Ended::Failed).
+#[must_use]
+pub fn failure_advice(runtime: &Runtime) -> Option<&str> {
+    runtime.shared.advice.get().map(String::as_str)
 }
 
 impl fmt::Debug for Runtime {

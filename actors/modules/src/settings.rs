@@ -51,7 +51,7 @@ impl Settings {
     pub(crate) async fn read_again(
         &self,
         module: &str,
-        check: impl FnOnce(&RuntimeConfig) -> Result<(), LoadError>,
+        check: impl FnOnce(&mut RuntimeConfig) -> Result<(), LoadError>,
     ) -> Result<(), LoadError> {
         let latest = self.latest();
         let read = if latest.is_from_file() {
@@ -76,7 +76,7 @@ impl Settings {
         for (module, section) in &**self.by_program.load() {
             config.modules.insert(module.clone(), section.clone());
         }
-        check(&config)?;
+        check(&mut config)?;
         self.latest.store(Arc::new(config));
         Ok(())
     }

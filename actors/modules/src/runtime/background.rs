@@ -1,85 +1,22 @@
-//! The children that supervise a module's tasks, and its parts from other crates.
+//! The children that supervise a module's parts from other crates.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, ChildSpec, Message, Myself};
 use umbel_services::Failure;
 
 use super::lifecycle::InstanceStatus;
-use crate::activity::Activity;
 use crate::context::ModuleContext;
-use crate::module::catch_panic;
 use crate::part::Part;
-use crate::registration::Work;
 
 /// The time for which the restart of a module waits for the stored work of a part.
 const PAUSE_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Message)]
-pub(super) struct Failed(Failure);
-
-/// Runs a background task from the time its instance serves.
-#[derive(Clone)]
-pub(super) struct Task {
-    pub(super) name: String,
-    pub(super) work: Work,
-    pub(super) context: ModuleContext,
-    pub(super) status: Arc<InstanceStatus>,
-    /// The task has a receiver while it runs.
-    pub(super) running: watch::Sender<()>,
-}
-
-impl Task {
-    pub(super) fn child(self) -> ChildSpec<()> {
-        let context = self.context.clone();
-        let name = context.actor_name(&format!("task/{}", self.name));
-        let child = context.system().child(name, move || (self.clone(), ()));
-        child.backoff(context.options().module_backoff).with_handle(())
-    }
-
-    async fn run(self) -> Result<(), Failure> {
-        self.status.until_serving().await;
-        let _running = self.running.subscribe();
-        if self.context.is_retiring() {
-            return Ok(());
-        }
-        match catch_panic(async { (self.work)(self.context.clone()).await }).await {
-            Err(why) if self.context.is_retiring() => {
-                self.context.record_loss(format_args!("task '{}' failed: {why}", self.name));
-                Ok(())
-            }
-            result => result,
-        }
-    }
-}
-
-impl Actor for Task {
-    type Msg = Failed;
-    type State = JoinSet<()>;
-    type Arguments = ();
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<Failed>,
-        (): (),
-    ) -> Result<JoinSet<()>, ActorProcessingErr> {
-        let activity = Activity::Instance(self.context.phases().clone());
-        Ok(fail_with(&myself, activity.run(self.clone().run())))
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Failed>,
-        Failed(why): Failed,
-        _: &mut JoinSet<()>,
-    ) -> Result<(), ActorProcessingErr> {
-        Err(why.to_string().into())
-    }
-}
+pub(super) struct Failed(pub(super) Failure);
 
 /// Starts a part, and fails when the part does.
 #[derive(Clone)]
@@ -136,7 +73,7 @@ impl Actor for PartOwner {
 }
 
 /// Spawns `work`, whose error fails the actor.
-fn fail_with(
+pub(super) fn fail_with(
     actor: &ActorRef<Failed>,
     work: impl Future<Output = Result<(), Failure>> + Send + 'static,
 ) -> JoinSet<()> {

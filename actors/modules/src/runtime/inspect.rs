@@ -1,12 +1,13 @@
-//! The modules as operators see them: `umbel modules` and `umbel reload`.
+//! The modules as operators see them: `umbel modules`, `umbel reload` and `umbel status`.
 
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use umbel_actors::__private::inspect::{View, ViewRow};
+use umbel_actors::__private::inspect::{FailingTask, View, ViewRow};
 
 use super::Runtime;
 use super::shared::Shared;
+use super::task::Task;
 
 impl View for Shared {
     fn rows(&self, visit: &mut dyn FnMut(ViewRow)) {
@@ -23,6 +24,10 @@ impl View for Shared {
                 reason: lists.join("; "),
             });
         }
+    }
+
+    fn failing_tasks(&self) -> Vec<FailingTask> {
+        self.table.instances().iter().flat_map(|it| &it.tasks).filter_map(Task::failing).collect()
     }
 
     fn reload(self: Arc<Self>, name: &str) -> Option<BoxFuture<'static, Result<(), String>>> {

@@ -13,10 +13,11 @@ use umbel_actors::{Backoff, ChildSpec, Restart, Supervisor};
 use umbel_services::{Failure, ServiceView};
 
 use super::availability::Availability;
-use super::background::{PartOwner, Task};
+use super::background::PartOwner;
 use super::lifecycle::{Door, InstanceStatus, Lifecycle, Start};
 use super::pump::{Intake, Pump, SharedSubscription};
 use super::requests::PendingRequests;
+use super::task::Task;
 use crate::context::ModuleContext;
 use crate::error::LoadError;
 use crate::module::SharedModule;
@@ -118,9 +119,8 @@ impl Instance {
         };
         declaration = declaration.child(lifecycle.child());
         let mut tasks = Vec::new();
-        for (name, work) in registration.tasks {
-            let (context, status) = (context.clone(), status.clone());
-            let task = Task { name, work, context, status, running: watch::Sender::default() };
+        for spec in registration.tasks {
+            let task = Task::new(spec, context.clone(), status.clone());
             declaration = declaration.child(task.clone().child());
             tasks.push(task);
         }
@@ -219,7 +219,7 @@ impl Instance {
     /// Waits for its tasks. Returns the names of those that still run at `until`.
     pub(super) async fn finish_tasks(&self, until: Instant) -> Vec<&str> {
         let _ = timeout_at(until, join_all(self.tasks.iter().map(|it| it.running.closed()))).await;
-        self.tasks.iter().filter(|it| !it.running.is_closed()).map(|it| it.name.as_str()).collect()
+        self.tasks.iter().filter(|it| !it.running.is_closed()).map(Task::name).collect()
     }
 
     /// Waits for its tasks and for the work of its parts. Without a `next` instance, they take no more stored work.

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use umbel_actors::__private::after;
 use umbel_actors::ractor::ActorCell;
 use umbel_actors::supervision::ChildError;
-use umbel_actors::{Backoff, ChildSpec, SupervisorRef};
+use umbel_actors::{ChildSpec, SupervisorRef};
 use umbel_services::Failure;
 
 use super::instance::Instance;
@@ -18,15 +18,13 @@ use super::requests::PendingRequests;
 use super::shared::Shared;
 use crate::error::{LoadError, ReplaceError};
 use crate::module::SharedModule;
+use crate::options::endless;
 use crate::phase::{Phase, Phases};
 use crate::view::Change;
 
 /// Time for which an old instance still accepts calls from other nodes, which learn about the new
 /// one a little later.
 const LINGER: Duration = Duration::from_millis(200);
-
-/// The least back-off of an optional module that keeps failing.
-pub(super) const RETRY_MIN: Duration = Duration::from_millis(100);
 
 impl Shared {
     /// Creates a registered module with its factory.
@@ -68,9 +66,8 @@ impl Shared {
         let is_late = self.is_started.load(Ordering::Acquire);
         let outcome = async {
             let mut backoff = self.resources.options.module_backoff;
-            // No restart limit ends the attempts of an optional module.
-            if instance.context.is_optional() && backoff.ceiling(u32::MAX) < RETRY_MIN {
-                backoff = Backoff::constant(RETRY_MIN);
+            if instance.context.is_optional() {
+                backoff = endless(backoff);
             }
             let child = loaded.module_supervisor().backoff(backoff);
             self.start(&self.supervisor, child, &instance).await?;

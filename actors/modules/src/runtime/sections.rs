@@ -11,7 +11,7 @@ use crate::error::LoadError;
 impl Shared {
     /// Reads the configuration's file and the environment again, for a new instance of `module`.
     pub(super) async fn read_settings(&self, module: &str) -> Result<(), LoadError> {
-        let accept = |config: &RuntimeConfig| {
+        let accept = |config: &mut RuntimeConfig| {
             self.check_sections(config, module)?;
             #[cfg(feature = "http")]
             if let Some(token) = self.http.admin_token.get() {
@@ -25,8 +25,8 @@ impl Shared {
     }
 
     /// Replaces the configuration for instances that are created from now on.
-    pub(super) fn reconfigure(&self, config: RuntimeConfig) -> Result<(), LoadError> {
-        self.check_sections(&config, "")?;
+    pub(super) fn reconfigure(&self, mut config: RuntimeConfig) -> Result<(), LoadError> {
+        self.check_sections(&mut config, "")?;
         #[cfg(feature = "http")]
         if let Some(token) = self.http.admin_token.get() {
             let old = self.resources.settings.latest();
@@ -58,16 +58,14 @@ impl Shared {
         }
     }
 
-    /// Checks that each section belongs to a known module, or to the one that is being loaded.
-    fn check_sections(&self, config: &RuntimeConfig, loading: &str) -> Result<(), LoadError> {
+    /// Matches each section with a known module, or with the one that is being loaded.
+    fn check_sections(&self, config: &mut RuntimeConfig, loading: &str) -> Result<(), LoadError> {
         let known = self.known.lock();
-        let is_known = |name: &str| {
-            name == loading
-                || known.contains_key(name)
-                || self.elsewhere.contains(name)
-                || config.elsewhere.contains(name)
-        };
-        match config.modules.keys().find(|name| !is_known(name)) {
+        let mut names = config.elsewhere.clone();
+        names.extend(known.keys().chain(&self.elsewhere).cloned());
+        names.insert(loading.to_owned());
+        config.match_sections(names.iter());
+        match config.modules.keys().find(|name| !names.contains(*name)) {
             None => Ok(()),
             Some(module) => Err(LoadError::Section {
                 module: module.clone(),

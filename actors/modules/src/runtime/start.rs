@@ -15,7 +15,6 @@ use super::Runtime;
 #[cfg(feature = "http")]
 use super::http::Http;
 use super::loaded::Loaded;
-use super::operation::RETRY_MIN;
 use super::parts::Parts;
 use super::shared::Shared;
 use super::table::ModuleTable;
@@ -25,6 +24,7 @@ use crate::error::{LoadError, StartRuntimeError};
 use crate::events::{LocalEvents, RuntimeBus};
 use crate::losses::Losses;
 use crate::module::SharedModule;
+use crate::options::RETRY_MIN;
 use crate::resources::Resources;
 use crate::settings::Settings;
 
@@ -83,6 +83,7 @@ impl Runtime {
             is_started: AtomicBool::new(false),
             stopping: watch::Sender::new(None),
             ended: watch::Sender::new(None),
+            advice: OnceLock::new(),
             owns_system,
             #[cfg(feature = "database")]
             owns_database: parts.database.open.is_none(),

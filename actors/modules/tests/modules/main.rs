@@ -30,8 +30,10 @@ mod runtime;
 mod settings;
 #[cfg(all(feature = "http", unix))]
 mod signals;
+mod spelling;
 #[cfg(all(feature = "http", feature = "database"))]
 mod start;
+mod tasks;
 mod timers;
 mod trouble;
 

@@ -19,5 +19,6 @@ mod sandboxes;
 mod shop;
 mod skip;
 mod support;
+mod tasks;
 mod terminal;
 mod tools;
