@@ -1,5 +1,7 @@
 //! The durable actors of an application, and the kinds that a module owns.
 
+pub(crate) mod unregistered;
+
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
@@ -20,8 +22,11 @@ use crate::settings::{Deployment, Settings};
 
 impl App {
     /// Returns the handle of the durable actor with this key, wherever it runs. The handle outlasts reloads.
+    ///
+    /// A call waits until some node runs the kind. A node without peers logs a warning if it does not run the kind itself.
     #[must_use]
     pub fn get<A: Implements>(&self, key: impl AsRef<str>) -> <A::Interface as Interface>::Handle {
+        unregistered::note(self, A::KIND);
         self.actors::<A>().get(key)
     }
 

@@ -49,6 +49,8 @@ mod progress;
 #[cfg(feature = "durable")]
 mod projections;
 mod register;
+#[cfg(feature = "http")]
+mod routes;
 mod settings;
 mod start;
 #[cfg(feature = "durable")]

@@ -88,6 +88,7 @@ async fn start(
         #[cfg(feature = "durable")]
         {
             crate::projections::allow_waits(&app);
+            crate::durable::unregistered::started(&app);
             crate::catalog::Catalog::finish(&app).await;
             crate::stored::sweeper::resume(&app);
         }

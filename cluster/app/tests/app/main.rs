@@ -25,4 +25,7 @@ mod processes;
 mod projections;
 mod refusals;
 mod replicas;
+mod state;
 mod stored;
+mod tasks;
+mod unregistered;

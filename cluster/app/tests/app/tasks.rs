@@ -1,0 +1,67 @@
+//! Applications whose background tasks keep failing.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+use umbel::http::axum::{Router, routing::get};
+use umbel::modules::{Failure, RuntimeOptions};
+use umbel::{App, Backoff};
+
+use crate::fixture::{self, PATIENCE, stop};
+
+/// Returns options with which one counted failure ends the application.
+fn without_restarts() -> RuntimeOptions {
+    let mut options = RuntimeOptions {
+        startup: PATIENCE,
+        shutdown: PATIENCE,
+        health: PATIENCE,
+        drain: PATIENCE,
+        ..RuntimeOptions::default()
+    };
+    options.intensity.restarts = 0;
+    options.module_intensity.restarts = 0;
+    options
+}
+
+async fn status(app: &App, path: &str) -> u16 {
+    let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
+    let request = client.get(format!("http://{}{path}", app.http_addresses()[0]));
+    request.timeout(PATIENCE).send().await.unwrap().status().as_u16()
+}
+
+#[tokio::test]
+async fn while_a_retrying_task_fails_the_routes_answer_and_the_node_is_ready() {
+    let folder = tempfile::tempdir().unwrap();
+    let (counter, mut attempts) = watch::channel(0_u32);
+    let app = fixture::app("shop", folder.path(), "").routes(Router::new().route("/", get("open")));
+    let backoff = Backoff::constant(Duration::from_millis(100));
+    let app = app.retrying_task("rates", backoff, move |_| {
+        counter.send_modify(|it| *it += 1);
+        async { Err(Failure::new("connection refused")) }
+    });
+    let app = app.with_runtime(|it| it.options(without_restarts())).start().await.unwrap();
+    for _ in 0..5 {
+        timeout(PATIENCE, attempts.changed()).await.unwrap().unwrap();
+        assert_eq!((status(&app, "/").await, status(&app, "/readyz").await), (200, 200));
+    }
+    stop(&app).await;
+}
+
+#[tokio::test]
+async fn when_a_plain_task_ends_the_application_the_error_names_it_and_retrying_task() {
+    let folder = tempfile::tempdir().unwrap();
+    let (started, has_started) = watch::channel(false);
+    let app = fixture::app("shop", folder.path(), "").task("rates", move |_| {
+        let mut has_started = has_started.clone();
+        async move {
+            has_started.wait_for(|it| *it).await?;
+            Err(Failure::new("connection refused"))
+        }
+    });
+    let app = app.with_runtime(|it| it.options(without_restarts())).start().await.unwrap();
+    started.send_replace(true);
+    let why = timeout(PATIENCE, app.run()).await.unwrap().unwrap_err().to_string();
+    assert!(why.contains("task 'rates' of module 'shop' has failed: connection refused"), "{why}");
+    assert!(why.contains("`retrying_task`"), "{why}");
+}
