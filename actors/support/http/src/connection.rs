@@ -16,14 +16,15 @@ use axum::extract::ConnectInfo;
 use hyper::body::Incoming;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 pub use self::upgrade::UpgradeEnd;
 use crate::dispatch::Dispatch;
 use crate::options::HttpOptions;
 use crate::phase::Phases;
-use crate::request_body::{RequestBody, is_json};
+use crate::request_body::RequestBody;
+use crate::slots::{Slot, Slots};
 use crate::socket::{Socket, SocketControl};
 use crate::stream::Stream;
 use crate::tracker::TrackedBody;
@@ -42,6 +43,9 @@ pub(crate) enum Stage {
 /// Time that a shutdown waits for a request on a connection that has none in progress.
 const GRACE: Duration = Duration::from_millis(500);
 
+/// Maximum time that a connection over the limit has to send its request and to read the refusal.
+const REFUSE_WITHIN: Duration = Duration::from_secs(2);
+
 /// The first bytes of a client that uses HTTP/2.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -50,7 +54,8 @@ type Io = Stream<Socket>;
 /// The state that all connections of a server share.
 #[derive(Debug)]
 pub(crate) struct ServerContext {
-    pub(crate) dispatch: Dispatch,
+    pub(crate) dispatch: Arc<Dispatch>,
+    pub(crate) slots: Slots,
     pub(crate) options: HttpOptions,
     /// Number of requests that a shutdown has cut off.
     pub(crate) interrupted: AtomicUsize,
@@ -64,27 +69,26 @@ impl ServerContext {
         self: Arc<Self>,
         stream: TcpStream,
         peer: SocketAddr,
-        stage: watch::Receiver<Stage>,
-        permit: OwnedSemaphorePermit,
+        mut stage: watch::Receiver<Stage>,
+        mut slot: Slot,
     ) {
+        if slot.is_over_limit {
+            let stopping = async {
+                let _ = stage.wait_for(|now| *now >= Stage::Draining).await;
+            };
+            slot = self.slots.wait_for_room(slot, stopping).await;
+        }
+        let Slot { permit, is_over_limit } = slot;
         let phases = Arc::new(Phases::default());
         let (socket, control) = Socket::new(stream);
-        let mut io = Stream::new(socket, phases.clone(), &self.options, permit);
+        let io = Stream::new(socket, phases.clone(), &self.options, permit);
         self.running.fetch_add(1, Ordering::SeqCst);
-        let connection = Connection { server: self, peer, phases, socket: control, stage };
-        let grace = async {
-            connection.until(Stage::Draining).await;
-            let _ = timeout(GRACE, connection.until(Stage::Closing)).await;
-        };
-        let is_http2 = tokio::select! {
-            biased;
-            is_http2 = connection.has_preface(&mut io) => is_http2,
-            () = grace => return,
-        };
-        match is_http2 {
-            Ok(true) => Box::pin(connection.serve_http2(io)).await,
-            Ok(false) => connection.serve_http1(io).await,
-            Err(why) => tracing::debug!(%peer, %why, "connection failed"),
+        let connection =
+            Connection { server: self, peer, is_over_limit, phases, socket: control, stage };
+        if is_over_limit {
+            let _ = timeout(REFUSE_WITHIN, connection.serve(io)).await;
+        } else {
+            connection.serve(io).await;
         }
     }
 
@@ -93,11 +97,11 @@ impl ServerContext {
         request: hyper::Request<Incoming>,
         peer: SocketAddr,
         phases: Arc<Phases>,
+        is_over_limit: bool,
     ) -> hyper::Response<TrackedBody> {
-        let is_json = is_json(request.headers());
-        let mut request = request.map(|body| RequestBody::wrap(body, is_json, &phases));
+        let mut request = RequestBody::wrap(request, &phases);
         request.extensions_mut().insert(ConnectInfo(peer));
-        self.dispatch.answer(request, phases).await
+        self.dispatch.answer(request, phases, is_over_limit).await
     }
 }
 
@@ -105,6 +109,8 @@ impl ServerContext {
 struct Connection {
     server: Arc<ServerContext>,
     peer: SocketAddr,
+    /// True if no slot became free, so that no request reaches a handler.
+    is_over_limit: bool,
     phases: Arc<Phases>,
     socket: Arc<SocketControl>,
     stage: watch::Receiver<Stage>,
@@ -117,6 +123,23 @@ impl Drop for Connection {
 }
 
 impl Connection {
+    async fn serve(&self, mut io: Io) {
+        let grace = async {
+            self.until(Stage::Draining).await;
+            let _ = timeout(GRACE, self.until(Stage::Closing)).await;
+        };
+        let is_http2 = tokio::select! {
+            biased;
+            is_http2 = self.has_preface(&mut io) => is_http2,
+            () = grace => return,
+        };
+        match is_http2 {
+            Ok(true) => Box::pin(self.serve_http2(io)).await,
+            Ok(false) => self.serve_http1(io).await,
+            Err(why) => tracing::debug!(peer = %self.peer, %why, "connection failed"),
+        }
+    }
+
     /// Returns whether the input begins with the preface of HTTP/2, and leaves it unread.
     async fn has_preface(&self, io: &mut Io) -> io::Result<bool> {
         let mut first = [0; PREFACE.len()];

@@ -99,16 +99,22 @@ impl RequestTimer {
     fn change(&self, within: Duration) -> Deadline {
         let mut deadline = self.deadline.lock();
         deadline.within = within;
-        self.changed.notify_one();
+        self.changed.notify_waiters();
         *deadline
     }
 
-    /// Runs `work` until the deadline. The error is the time that it was allowed to take.
-    pub(crate) async fn limit<T>(&self, work: impl Future<Output = T>) -> Result<T, Duration> {
+    /// Runs `work` until `grace` after the deadline. The error is the deadline's duration.
+    pub(crate) async fn limit<T>(
+        &self,
+        grace: Duration,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Duration> {
         let expired = async {
             loop {
+                let changed = self.changed.notified();
                 let deadline = *self.deadline.lock();
-                if timeout(deadline.remaining(), self.changed.notified()).await.is_err() {
+                let end = Deadline { within: deadline.within.saturating_add(grace), ..deadline };
+                if timeout(end.remaining(), changed).await.is_err() {
                     return deadline.within;
                 }
             }

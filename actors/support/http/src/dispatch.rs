@@ -1,3 +1,7 @@
+//! The way of a request from its connection to its router, and the errors of the server itself.
+
+mod layers;
+
 use std::fmt;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -5,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::Request;
 use axum::http::header::{ALLOW, CONNECTION, CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::{Json, Router};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metrics::SharedString;
@@ -17,16 +21,17 @@ use serde_json::json;
 use tokio::time::timeout;
 use tower::Service;
 
+pub(crate) use self::layers::Layers;
 use crate::deadline::RequestTimer;
 use crate::event::Retry;
 use crate::last_event_id::{repeats_feed, resumes_feed};
 use crate::metrics::Metrics;
-use crate::origin::foreign_origin;
+use crate::origin::Origins;
 use crate::phase::Phases;
 use crate::problem::Problem;
 use crate::readers::{Readers, make_unavailable};
 use crate::readiness::Readiness;
-use crate::routes::{Found, Generation, RESERVED, Routes};
+use crate::routes::{Found, RESERVED, Routes};
 use crate::tracker::{RequestTracker, TrackedBody};
 
 /// Timeout of the readiness check.
@@ -48,33 +53,55 @@ pub(crate) struct Dispatch {
     pub(crate) metrics: Option<Metrics>,
     pub(crate) deadline: Duration,
     pub(crate) readers: Readers,
+    pub(crate) origins: Origins,
+    pub(crate) layers: Layers,
     /// True after the shutdown was announced. `/readyz` then responds that the server is not ready.
     pub(crate) is_shutting_down: AtomicBool,
 }
 
+/// A request whose destination is decided. The layers pass it on as an extension.
+struct Routed {
+    dispatch: Arc<Dispatch>,
+    destination: Destination,
+    is_head: bool,
+    timer: Arc<RequestTimer>,
+    phases: Arc<Phases>,
+}
+
+enum Destination {
+    /// A path of the server itself.
+    Own(&'static str),
+    Found(Found),
+    /// The connection is over the limit.
+    Refused,
+    /// No router matches, but some are still to be mounted.
+    Starting,
+    Nowhere,
+}
+
 impl Dispatch {
     pub(crate) async fn answer(
-        &self,
+        self: &Arc<Self>,
         mut request: Request,
         phases: Arc<Phases>,
+        is_over_limit: bool,
     ) -> hyper::Response<TrackedBody> {
         let timer = RequestTimer::start(self.deadline, request.extensions_mut());
-        // Read before the table, whose last router may be mounted in between.
-        let is_incomplete = self.routes.is_incomplete();
         let own = RESERVED.into_iter().find(|own| *own == request.uri().path());
-        let found = match own {
-            Some(_) => None,
-            None => self.routes.find(request.method(), request.uri(), is_incomplete),
+        let destination = match own {
+            // A full server is alive and has metrics, but it is not ready.
+            Some("/readyz") | None if is_over_limit => Destination::Refused,
+            Some(own) => Destination::Own(own),
+            None => self.find(&request),
         };
-        let (prefix, generation) = match (&found, own) {
-            (Some(Found::Mounted(generation)), _) => {
+        let (prefix, generation) = match &destination {
+            Destination::Found(Found::Mounted(generation)) => {
                 (SharedString::from_shared(generation.prefix.clone()), Some(generation.clone()))
             }
-            (Some(Found::Suspended(prefix)), _) => {
+            Destination::Found(Found::Suspended(prefix)) => {
                 (SharedString::from_shared(prefix.clone()), None)
             }
-            (None, Some(own)) => (SharedString::const_str(own), None),
-            (None, None) => (SharedString::const_str("none"), None),
+            _ => (SharedString::const_str(own.unwrap_or("none")), None),
         };
         let request_line = (request.method().clone(), request.uri().clone());
         let mut tracker = RequestTracker::start(prefix, request_line, generation, phases.clone());
@@ -83,58 +110,35 @@ impl Dispatch {
         let is_get = request.method() == Method::GET;
         // An `EventSource` gives up at status 503. The clients of other streams rely on that status.
         let is_retried = is_get && own.is_none() && resumes_feed(request.headers());
-        let is_repetition = is_get && repeats_feed(request.headers(), request.uri());
-        let origin = foreign_origin(request.headers());
-        let answer = async {
-            let response = match (found, own) {
-                (Some(Found::Mounted(generation)), _) => routed(&generation, request).await,
-                (Some(Found::Suspended(prefix)), _) if &*prefix == "/" => {
-                    suspended(&shortened(request.uri().path()))
-                }
-                (Some(Found::Suspended(prefix)), _) => suspended(&prefix),
-                (None, Some(own)) => self.answer_own_path(own, request.method()).await,
-                (None, None) if is_incomplete => suspended("the server"),
-                (None, None) => not_found(request.uri().path()),
-            };
-            // A response to HEAD has no body, although its headers may describe one.
-            if is_head { response } else { Problem::of(response).await }
+        let routed =
+            Routed { dispatch: self.clone(), destination, is_head, timer, phases: phases.clone() };
+        let mut response = match &self.layers.router {
+            Some(layers) if own.is_none() => {
+                request.extensions_mut().insert(Arc::new(routed));
+                call(layers, request).await
+            }
+            _ => routed.respond(request).await,
         };
-        let mut response = Self::within_deadline(&timer, answer, &phases).await;
-        if is_get {
-            self.readers.admit(&mut response, origin.as_ref(), is_repetition);
-        }
         tracker.status = Some(response.status());
         if is_retried && response.status() == StatusCode::SERVICE_UNAVAILABLE {
             make_unavailable(&mut response, Retry::Soon);
         }
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             phases.upgrade();
-        } else if self.is_shutting_down.load(Ordering::Relaxed) {
+        } else if is_over_limit || self.is_shutting_down.load(Ordering::Relaxed) {
             // The client should open its next connection to another server.
             response.headers_mut().insert(CONNECTION, CLOSE);
         }
         response.map(|body| TrackedBody::new(body, tracker))
     }
 
-    /// Returns the response, or an error response if the handler panics or exceeds the deadline.
-    async fn within_deadline(
-        timer: &RequestTimer,
-        answer: impl Future<Output = Response>,
-        phases: &Phases,
-    ) -> Response {
-        match timer.limit(AssertUnwindSafe(answer).catch_unwind()).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(_)) => Problem::new(StatusCode::INTERNAL_SERVER_ERROR)
-                .detail("the handler panicked: see the log of the process")
-                .into_response(),
-            Err(within) if phases.is_awaited() => {
-                let problem = Problem::new(StatusCode::REQUEST_TIMEOUT)
-                    .detail(format!("the request's body did not arrive within {within:?}"));
-                ([(CONNECTION, CLOSE)], problem).into_response()
-            }
-            Err(within) => Problem::new(StatusCode::GATEWAY_TIMEOUT)
-                .detail(format!("the handler did not respond within {within:?}"))
-                .into_response(),
+    fn find(&self, request: &Request) -> Destination {
+        // Read before the table, whose last router may be mounted in between.
+        let is_incomplete = self.routes.is_incomplete();
+        match self.routes.find(request.method(), request.uri(), is_incomplete) {
+            Some(found) => Destination::Found(found),
+            None if is_incomplete => Destination::Starting,
+            None => Destination::Nowhere,
         }
     }
 
@@ -172,13 +176,75 @@ impl Dispatch {
     }
 }
 
+impl Routed {
+    /// Returns the response of the destination, or an error of the server.
+    async fn respond(&self, request: Request) -> Response {
+        let Dispatch { origins, readers, .. } = &*self.dispatch;
+        let origin = match origins.check(request.headers()) {
+            Ok(undecided) => undecided,
+            Err(refusal) => return refusal.into_response(),
+        };
+        let is_get = request.method() == Method::GET;
+        let is_repetition = is_get && repeats_feed(request.headers(), request.uri());
+        let mut response = self.guard(Duration::ZERO, self.deliver(request)).await;
+        if let Some(origin) = &origin {
+            origins.warn_if_unchecked(origin, &mut response);
+        }
+        if is_get {
+            readers.admit(&mut response, origin.as_ref(), is_repetition);
+        }
+        response
+    }
+
+    async fn deliver(&self, request: Request) -> Response {
+        match &self.destination {
+            Destination::Found(Found::Mounted(it)) => call(&it.router, request).await,
+            Destination::Found(Found::Suspended(prefix)) if &**prefix == "/" => {
+                suspended(&shortened(request.uri().path()))
+            }
+            Destination::Found(Found::Suspended(prefix)) => suspended(prefix),
+            Destination::Own(own) => self.dispatch.answer_own_path(own, request.method()).await,
+            Destination::Refused => Problem::new(StatusCode::SERVICE_UNAVAILABLE)
+                .detail("the server has too many connections: try again later")
+                .retry_after(Duration::from_secs(5))
+                .into_response(),
+            Destination::Starting => suspended("the server"),
+            Destination::Nowhere => not_found(request.uri().path()),
+        }
+    }
+
+    /// Returns the response of `answer`, with its plain errors as problems. Returns an error response if
+    /// it panics, or exceeds the deadline by more than `grace`.
+    async fn guard(&self, grace: Duration, answer: impl Future<Output = Response>) -> Response {
+        let answer = async {
+            let response = answer.await;
+            // A response to HEAD has no body, although its headers may describe one.
+            if self.is_head { response } else { Problem::of(response).await }
+        };
+        match self.timer.limit(grace, AssertUnwindSafe(answer).catch_unwind()).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(_)) => Problem::new(StatusCode::INTERNAL_SERVER_ERROR)
+                .detail("the handler panicked: see the log of the process")
+                .into_response(),
+            Err(within) if self.phases.is_awaited() => {
+                let problem = Problem::new(StatusCode::REQUEST_TIMEOUT)
+                    .detail(format!("the request's body did not arrive within {within:?}"));
+                ([(CONNECTION, CLOSE)], problem).into_response()
+            }
+            Err(within) => Problem::new(StatusCode::GATEWAY_TIMEOUT)
+                .detail(format!("the handler did not respond within {within:?}"))
+                .into_response(),
+        }
+    }
+}
+
 const CLOSE: HeaderValue = HeaderValue::from_static("close");
 
 const PROMETHEUS: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
-async fn routed(generation: &Generation, request: Request) -> Response {
-    match generation.router.clone().call(request).await {
+async fn call(router: &Router, request: Request) -> Response {
+    match router.clone().call(request).await {
         Ok(response) => response,
         Err(never) => match never {},
     }

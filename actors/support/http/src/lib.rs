@@ -39,6 +39,7 @@
 //! | [`IdempotencyKey`] | requests that a client may repeat |
 //! | [`sse`], [`websocket`], [`LastEventId`] | feeds for browsers |
 //! | [`RouteDeadline`] | another deadline for one route |
+//! | [`HttpServerBuilder::layer`] | CORS and other layers that also see the errors of the server |
 //! | [`Bearer`], [`Secret`] | access by token |
 //!
 //! # Guarantees for handlers
@@ -53,7 +54,7 @@
 //! * If a handler panics, the client gets status 500, and the connection stays open.
 //! * Error responses without a body become problems. So do those with at most 4 KiB of plain text,
 //!   which becomes the detail. All other responses are sent unchanged.
-//! * A byte-order mark before JSON is removed from the request's body.
+//! * A byte-order mark before JSON is removed from the request's body, unless the route has [`UntouchedBody`].
 //! * The client's address is available as axum's [`ConnectInfo`](axum::extract::ConnectInfo).
 //!
 //! # Load balancers and Kubernetes
@@ -106,6 +107,7 @@ mod readiness;
 mod request_body;
 mod routes;
 mod server;
+mod slots;
 mod socket;
 mod stream;
 mod tracker;
@@ -119,6 +121,7 @@ pub use metrics::{InstallError, Metrics};
 pub use options::HttpOptions;
 pub use problem::Problem;
 pub use readiness::Readiness;
+pub use request_body::UntouchedBody;
 pub use routes::{MountError, Mounted, PREFIX_BYTES_MAX, RESERVED, ROUTES_MAX, Retired, Routes};
 pub use server::{HttpServer, HttpServerBuilder, StartError};
 pub use umbel_secret::Secret;

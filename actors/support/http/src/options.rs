@@ -10,8 +10,11 @@ use std::time::Duration;
 /// itself has to limit it itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpOptions {
-    /// Maximum number of open connections. Further connections wait in the system's backlog until
-    /// others are closed; one per address is already accepted, but not served. Default: 4,096.
+    /// Maximum number of open connections, including axum's own WebSockets. Default: 4,096.
+    ///
+    /// A further connection makes the server warn, and close the one that has been idle for the longest
+    /// time, at least 1 s. If no slot is free after 3 s, its request gets status 503, unless it is for
+    /// `/healthz` or `/metrics`. At most 1,024 connections wait in this way, and others in the system's backlog.
     ///
     /// There is no separate limit per client, so a single one can use all connections.
     /// The [readers of feeds](crate::HttpServerBuilder::readers) do not count.

@@ -1,3 +1,4 @@
+use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -5,23 +6,29 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use axum::extract::Request;
+use axum::response::IntoResponse;
+use axum::routing::Route;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::unconstrained;
 use tokio::time::{interval, sleep, timeout};
+use tower::{Layer, Service};
 use umbel_derive::DebugAsDisplay;
 
 use crate::connection::{ServerContext, Stage};
-use crate::dispatch::{AskReadiness, Dispatch};
+use crate::dispatch::{AskReadiness, Dispatch, Layers};
 use crate::listen::listen;
 use crate::metrics::{Metrics, UPKEEP};
 use crate::options::HttpOptions;
+use crate::origin::Origins;
 use crate::readers::{READERS_MAX, Readers};
 use crate::readiness::Readiness;
 use crate::routes::Routes;
+use crate::slots::{Slot, Slots};
 
 /// Pause after a connection could not be accepted, for example because the process has
 /// no free file descriptor.
@@ -44,8 +51,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct HttpServer {
     addresses: Vec<SocketAddr>,
     stage: watch::Sender<Stage>,
-    permits: Arc<Semaphore>,
-    connections_max: usize,
     context: Arc<ServerContext>,
 }
 
@@ -58,6 +63,8 @@ pub struct HttpServerBuilder {
     metrics: Option<Metrics>,
     options: HttpOptions,
     readers: usize,
+    origins: Origins,
+    layers: Layers,
 }
 
 /// Error returned when a server cannot be started. It listens at no address.
@@ -124,6 +131,56 @@ impl HttpServerBuilder {
         self
     }
 
+    /// Sets the foreign origins whose pages may open WebSockets, such as `https://app.example.com`.
+    /// The list may be empty. `*` allows all, which is safe only if neither a cookie nor the client's
+    /// network grants the access.
+    ///
+    /// An origin is foreign if it matches neither `Host` nor `X-Forwarded-Host`. Each upgrade from an
+    /// unlisted one gets status 403 before its handler runs, also for axum's own sockets. The list
+    /// replaces [`allow_origin`](crate::WebSocketResponse::allow_origin).
+    ///
+    /// Without a list, only [`websocket`](crate::websocket) refuses a foreign origin, after its
+    /// handler has run. The list does not apply to other requests, for which browsers use CORS.
+    pub fn origins(mut self, origins: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.origins.allowed = Some(origins.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Adds a tower layer around all routes, and around the errors of the server itself.
+    ///
+    /// Unlike a router's layer, it sees the 504 of a deadline, the 500 of a panic, the 404 of an unknown
+    /// path and each refusal. Errors in plain text have already become [problems](crate::Problem).
+    /// `/healthz`, `/readyz` and `/metrics` pass no layer, so a login does not lock out probes.
+    ///
+    /// Each call wraps the earlier ones. Add CORS last, so that it answers preflight requests before a
+    /// login refuses them. The server has already chosen the router, by the original path.
+    /// The layer must pass on the extensions of requests and responses, which feeds and upgrades need.
+    ///
+    /// If the layer panics, the next one sees status 500. The first layer has 1 s more than the
+    /// request's [deadline](HttpOptions::deadline), and each further one another second. The next
+    /// one then sees status 504.
+    ///
+    /// ```
+    /// use umbel::http::axum::{middleware::map_response, response::Response};
+    /// use umbel::http::{HttpServer, Routes};
+    ///
+    /// let cors = map_response(async |response: Response| {
+    ///     ([("access-control-allow-origin", "https://app.example.com")], response)
+    /// });
+    /// let server = HttpServer::builder(Routes::new()).layer(cors);
+    /// ```
+    pub fn layer<L>(mut self, layer: L) -> Self
+    where
+        L: Layer<Route> + Clone + Send + Sync + 'static,
+        L::Service: Service<Request> + Clone + Send + Sync + 'static,
+        <L::Service as Service<Request>>::Response: IntoResponse + 'static,
+        <L::Service as Service<Request>>::Error: Into<Infallible> + 'static,
+        <L::Service as Service<Request>>::Future: Send + 'static,
+    {
+        self.layers.add(|router| router.layer(layer));
+        self
+    }
+
     /// Starts the server. Clients can connect as soon as this returns.
     ///
     /// # Errors
@@ -151,33 +208,30 @@ impl HttpServerBuilder {
             if let Some(metrics) = self.metrics.clone() {
                 tokio::spawn(run_upkeep(metrics, watching.clone()));
             }
-            let connections_max = options.connections;
-            let permits = Arc::new(Semaphore::new(connections_max));
             let dispatch = Dispatch {
                 routes: self.routes,
                 ready: self.ready,
                 metrics: self.metrics,
                 deadline: options.deadline,
                 readers: Readers::new(self.readers, options.clone()),
+                origins: self.origins,
+                layers: self.layers,
                 is_shutting_down: AtomicBool::new(false),
             };
             let context = Arc::new(ServerContext {
-                dispatch,
+                dispatch: Arc::new(dispatch),
+                slots: Slots::new(options.connections),
                 options,
                 interrupted: AtomicUsize::new(0),
                 running: AtomicUsize::new(0),
             });
             for listener in listeners {
-                let acceptor = Acceptor {
-                    listener,
-                    context: context.clone(),
-                    permits: permits.clone(),
-                    stage: watching.clone(),
-                };
+                let acceptor =
+                    Acceptor { listener, context: context.clone(), stage: watching.clone() };
                 tokio::spawn(acceptor.run());
             }
             tracing::info!(?addresses, "http server started");
-            Ok(HttpServer { addresses, stage, permits, connections_max, context })
+            Ok(HttpServer { addresses, stage, context })
         })
     }
 }
@@ -201,6 +255,8 @@ impl HttpServer {
             metrics: None,
             options,
             readers: READERS_MAX,
+            origins: Origins::default(),
+            layers: Layers::default(),
         }
     }
 
@@ -217,10 +273,10 @@ impl HttpServer {
         self.context.dispatch.readers.count()
     }
 
-    /// Returns the number of open connections, without those that belong to a reader.
+    /// Returns the number of open connections, without those that belong to a reader or are over the limit.
     #[must_use]
     pub fn connections(&self) -> usize {
-        self.connections_max - self.permits.available_permits()
+        self.context.slots.count()
     }
 
     /// Makes `/readyz` respond with status 503 from now on. Requests are still served, and each
@@ -267,7 +323,6 @@ impl HttpServer {
 struct Acceptor {
     listener: TcpListener,
     context: Arc<ServerContext>,
-    permits: Arc<Semaphore>,
     stage: watch::Receiver<Stage>,
 }
 
@@ -305,12 +360,12 @@ impl Acceptor {
             // If one socket accepts both IPv6 and IPv4, it reports IPv4 clients with mapped
             // addresses.
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-            let Ok(permit) = self.permits.clone().acquire_owned().await else { return };
-            self.serve(stream, peer, permit);
+            let slot = self.context.slots.take().await;
+            self.serve(stream, peer, slot);
         }
     }
 
-    fn serve(&self, stream: TcpStream, peer: SocketAddr, permit: OwnedSemaphorePermit) {
+    fn serve(&self, stream: TcpStream, peer: SocketAddr, slot: Slot) {
         if let Err(why) = stream.set_nodelay(true) {
             tracing::debug!(%peer, %why, "failed to set TCP_NODELAY; responses may be delayed");
         }
@@ -321,7 +376,7 @@ impl Acceptor {
             tracing::debug!(%peer, %why, "failed to set TCP_NOTSENT_LOWAT; slow clients may be cut");
         }
         let context = self.context.clone();
-        tokio::spawn(context.serve(stream, peer, self.stage.clone(), permit));
+        tokio::spawn(context.serve(stream, peer, self.stage.clone(), slot));
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 
 use axum::http::{Request, StatusCode};
+use futures_util::FutureExt;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -17,6 +18,7 @@ use tokio::time::sleep;
 use super::detached::Detached;
 use super::upgrade::{Upgrade, UpgradeEnd};
 use super::{Connection, GRACE, Io, Stage};
+use crate::phase::Phase;
 use crate::readers::Admitted;
 use crate::stream::ConnectionSlot;
 
@@ -62,10 +64,29 @@ impl Connection {
         false
     }
 
+    /// Waits until this connection is idle, and another one needs its slot.
+    ///
+    /// Only hyper's connection changes the phase. The caller polls that first, so this needs no waker,
+    /// and a request that has arrived keeps the connection open.
+    async fn until_idle_and_wanted(&self) {
+        let ready_if = |is_so: bool| if is_so { Poll::Ready(()) } else { Poll::Pending };
+        loop {
+            poll_fn(|_| ready_if(self.phases.now() == Phase::Idle)).await;
+            let idle = self.phases.word();
+            tokio::select! {
+                biased;
+                () = poll_fn(|_| ready_if(self.phases.word() != idle)) => {}
+                () = self.server.slots.until_wanted() => return,
+            }
+        }
+    }
+
     async fn answer_requests(&self, io: Io, handover: &Handover) {
         let service = service_fn(|request: Request<_>| async move {
             let version = request.version();
-            let mut response = self.server.answer(request, self.peer, self.phases.clone()).await;
+            let phases = self.phases.clone();
+            let mut response =
+                self.server.answer(request, self.peer, phases, self.is_over_limit).await;
             if let Some(reader) = Admitted::take(&mut response) {
                 let stall = self.server.options.stall;
                 self.socket.expect_acknowledgements(stall);
@@ -91,10 +112,14 @@ impl Connection {
             .serve_connection(TokioIo::new(io), service)
             .with_upgrades();
         let mut connection = pin!(connection);
-        tokio::select! {
-            biased;
-            outcome = connection.as_mut() => return self.log_outcome(outcome),
-            () = self.until(Stage::Draining) => {}
+        let mut wanted = pin!(self.until_idle_and_wanted().fuse());
+        loop {
+            tokio::select! {
+                biased;
+                outcome = connection.as_mut() => return self.log_outcome(outcome),
+                () = self.until(Stage::Draining) => break,
+                () = &mut wanted => connection.as_mut().graceful_shutdown(),
+            }
         }
         // hyper closes an idle connection at once, although a request may be on its way. After an
         // announcement there is a proxy to wait for, and the next response closes the connection.

@@ -59,12 +59,14 @@ impl Connection {
         let service = service_fn(|mut request: Request<Incoming>| {
             let (server, peer, unsent) = (self.server.clone(), self.peer, unsent.clone());
             let (socket, draining) = (self.socket.clone(), self.draining());
+            let is_over_limit = self.is_over_limit;
             async move {
                 restore_headers(&mut request);
                 let is_head = request.method() == Method::HEAD;
                 let kind = request.headers().get(CONTENT_TYPE);
                 let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
-                let mut response = server.answer(request, peer, Arc::default()).await;
+                let mut response =
+                    server.answer(request, peer, Arc::default(), is_over_limit).await;
                 response.headers_mut().remove(CONNECTION);
                 if let Some(Admitted { end, permit, .. }) = Admitted::take(&mut response) {
                     socket.expect_acknowledgements(server.options.stall);
@@ -115,6 +117,7 @@ impl Connection {
                 }
                 () = &mut draining, if !is_ending => true,
                 outcome = connection.as_mut() => return self.log_outcome(outcome),
+                () = self.server.slots.until_wanted(), if requests.is_empty() && !is_ending => true,
                 () = sleep(if is_ending { GRACE } else { idle }), if requests.is_empty() => {
                     let is_sending = unsent.has_any() && last_response.elapsed() < options.stall
                         || unsent.has_sent_much_within(LINGER);

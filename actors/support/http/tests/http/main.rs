@@ -2,8 +2,11 @@
 
 mod events;
 mod http2;
+mod layers;
 mod metrics;
 mod misbehavior;
+mod origins;
 mod routes;
 mod server;
+mod slots;
 mod support;

@@ -45,6 +45,15 @@ pub(crate) async fn until(mut is_so: impl FnMut() -> bool) {
     umbel_testkit::until(TIMEOUT, "the condition holds", async || is_so()).await;
 }
 
+/// Returns a page's request for a WebSocket to the host `own.test`.
+pub(crate) fn upgrade_request(path: &str, origin: &str) -> String {
+    format!(
+        "GET {path} HTTP/1.1\r\nhost: own.test\r\norigin: {origin}\r\n\
+         upgrade: websocket\r\nconnection: upgrade\r\nsec-websocket-version: 13\r\n\
+         sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
+    )
+}
+
 /// A client that sends raw bytes.
 pub(crate) struct Raw(pub(crate) TcpStream);
 
