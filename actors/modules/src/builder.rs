@@ -7,11 +7,17 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use umbel_actors::System;
+#[cfg(feature = "http")]
+use umbel_http::HttpServerBuilder;
 use umbel_services::Directory;
+#[cfg(feature = "http")]
+use umbel_services::Failure;
 
 #[cfg(feature = "http")]
 use crate::config::HttpConfig;
 use crate::config::RuntimeConfig;
+#[cfg(feature = "http")]
+use crate::context::ModuleContext;
 use crate::error::{BuildError, StartRuntimeError};
 use crate::events::EventBus;
 use crate::module::{Factory, Module, SharedModule};
@@ -207,6 +213,8 @@ impl RuntimeBuilder {
     ///
     /// Each call wraps the earlier ones, as with axum's `Router::layer`. So the last layer sees a request first.
     /// The request's path lacks the module's prefix there, and [`OriginalUri`](axum::extract::OriginalUri) has it.
+    ///
+    /// These layers do not see the errors of the server itself, such as the 504 of a deadline. For CORS, use `AppBuilder::layer`.
     #[cfg(feature = "http")]
     pub fn routes_through(
         mut self,
@@ -221,7 +229,7 @@ impl RuntimeBuilder {
     /// # Errors
     /// Returns a [`BuildError`] if the modules or the configuration are inconsistent. Nothing is
     /// started.
-    pub fn build(self) -> Result<Plan, BuildError> {
+    pub fn build(mut self) -> Result<Plan, BuildError> {
         let mut made = Vec::new();
         for factory in &self.factories {
             let module = factory.make().map_err(BuildError::Make)?;
@@ -257,6 +265,7 @@ impl RuntimeBuilder {
             }
             why => why,
         })?;
+        self.config.match_sections(factories.keys().chain(&elsewhere));
         let may_have_section =
             |name: &&String| factories.contains_key(*name) || elsewhere.contains(*name);
         if let Some(unknown) = self.config.modules.keys().find(|name| !may_have_section(name)) {
@@ -362,6 +371,19 @@ impl Plan {
             .await
         })
     }
+}
+
+/// Changes the server for the modules' routes before it starts. `change` gets a context with the runtime's name.
+#[cfg(feature = "http")]
+pub fn change_server(
+    mut runtime: RuntimeBuilder,
+    change: impl Fn(HttpServerBuilder, &ModuleContext) -> Result<HttpServerBuilder, Failure>
+    + Send
+    + Sync
+    + 'static,
+) -> RuntimeBuilder {
+    runtime.http.changes.push(Arc::new(change));
+    runtime
 }
 
 /// Returns each module of a plan that has migrations, with those, in the order of the start.

@@ -197,6 +197,11 @@ impl Http {
         cut == 0
     }
 
+    /// Closes both servers at once. A server's layer may hold the runtime.
+    pub(super) fn drop_servers(&self) {
+        let _servers = std::mem::take(&mut *self.servers.lock());
+    }
+
     /// Stops the admin API, and closes the connections that the other server still has.
     pub(super) async fn stop_admin(&self, within: Duration) {
         let server = std::mem::take(&mut *self.servers.lock()).admin;

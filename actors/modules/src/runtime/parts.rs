@@ -57,6 +57,17 @@ impl DatabaseParts {
 #[cfg(feature = "http")]
 pub(crate) type RouterLayer = Arc<dyn Fn(axum::Router) -> axum::Router + Send + Sync>;
 
+/// A change of the server for the modules' routes. Its context has the runtime's name.
+#[cfg(feature = "http")]
+pub(crate) type ServerChange = Arc<
+    dyn Fn(
+            umbel_http::HttpServerBuilder,
+            &crate::context::ModuleContext,
+        ) -> Result<umbel_http::HttpServerBuilder, umbel_services::Failure>
+        + Send
+        + Sync,
+>;
+
 /// A further condition of `/readyz`.
 #[cfg(feature = "http")]
 pub(crate) type Condition = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
@@ -72,6 +83,7 @@ pub(crate) struct HttpParts {
     /// The addresses to try if a module has routes, and `config` is `None`.
     pub(crate) default_addresses: Vec<String>,
     pub(crate) layers: Vec<RouterLayer>,
+    pub(crate) changes: Vec<ServerChange>,
     /// The value of
     /// [`RuntimeBuilder::http_shutdown_delay`](crate::RuntimeBuilder::http_shutdown_delay), if it
     /// was set.

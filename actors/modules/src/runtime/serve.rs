@@ -2,16 +2,29 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use axum::middleware::from_fn_with_state;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use umbel_actors::__private::LogThrottle;
 use umbel_http::{HttpOptions, HttpServer, Readiness, Routes};
+use umbel_services::Failure;
 
 use super::admin;
 use super::admin_token::AdminToken;
 use super::parts::HttpParts;
 use super::shared::Shared;
 use crate::config::HttpConfig;
+use crate::context::ModuleContext;
 use crate::error::{LoadError, StartRuntimeError};
+
+/// Minimum time between two warnings about one part of `/readyz`.
+const WARN_EVERY: Duration = Duration::from_secs(10);
+
+/// The times of those warnings, by part.
+type Warnings = Mutex<LogThrottle<String>>;
 
 impl Shared {
     /// Starts an application's default server for a module with routes, unless one runs.
@@ -45,15 +58,25 @@ impl Shared {
         };
         self.http.routes().set_incomplete(!self.is_started.load(Ordering::Acquire));
         let (for_readiness, for_admin) = (Arc::downgrade(self), Arc::downgrade(self));
+        let warnings = Arc::new(Mutex::new(LogThrottle::new(WARN_EVERY)));
         let mut server = HttpServer::builder(self.http.routes())
             .listen(config.listen.as_str())
             .options(options.clone())
-            .ready(move || readiness(for_readiness.clone()));
+            .ready(move || readiness(for_readiness.clone(), warnings.clone()));
         if let Some(metrics) = parts.metrics {
             server = server.metrics(metrics);
         }
         if let Some(readers) = config.readers {
             server = server.readers(readers.get());
+        }
+        if let Some(origins) = &config.origins {
+            server = server.origins(origins);
+        }
+        for change in &parts.changes {
+            let context =
+                ModuleContext::new(self.resources.clone(), &self.name, Vec::new(), false, 0);
+            server = change(server, &context)
+                .map_err(|why| LoadError::Register { module: self.name.clone(), why })?;
         }
         let modules = server.start().await?;
         let admin = match guard {
@@ -90,7 +113,7 @@ impl Shared {
 }
 
 /// Checks the application's conditions, the runtime, its modules and its database.
-async fn readiness(runtime: Weak<Shared>) -> Readiness {
+async fn readiness(runtime: Weak<Shared>, warnings: Arc<Warnings>) -> Readiness {
     let Some(runtime) = runtime.upgrade() else {
         return Readiness::new().unready("runtime", "it has stopped");
     };
@@ -99,15 +122,33 @@ async fn readiness(runtime: Weak<Shared>) -> Readiness {
         readiness = with_part(readiness, name, check());
     }
     readiness = with_part(readiness, "runtime", runtime.is_ready());
-    for health in runtime.table.health_of(|instance| !instance.context.is_optional()).await {
-        readiness = with_part(readiness, &health.module, health.why.map_or(Ok(()), Err));
+    let mut instances = runtime.table.instances();
+    instances.retain(|instance| !instance.context.is_optional());
+    let checks = join_all(instances.iter().map(|instance| instance.health())).await;
+    for (instance, health) in instances.iter().zip(checks) {
+        let health = health.map_err(|why| public_reason(instance.name(), &why, &warnings));
+        readiness = with_part(readiness, instance.name(), health);
     }
     #[cfg(feature = "database")]
     if let Some(database) = runtime.resources.database.get() {
         let health = database.ping().await;
-        readiness = with_part(readiness, "database", health.map_err(|why| why.to_string()));
+        let health =
+            health.map_err(|why| public_reason("database", &Failure::from(why), &warnings));
+        readiness = with_part(readiness, "database", health);
     }
     readiness
+}
+
+/// Returns the text of a failure for anonymous clients. An error from `?` may name roles, hosts or
+/// files, so only the log gets its text.
+fn public_reason(part: &str, why: &Failure, warnings: &Warnings) -> String {
+    if !why.is_unexpected() {
+        return why.to_string();
+    }
+    if let Some(unsaid) = warnings.lock().note(part.to_owned(), Instant::now()) {
+        tracing::warn!(target: "umbel::module", part, %why, unsaid, "a readiness check has failed");
+    }
+    "its check has failed: see the log of the process".to_owned()
 }
 
 /// Adds a part, unless one of that name has failed. A module may have the name of another part, such as `database`.

@@ -299,6 +299,8 @@ impl Drop for ModulesGuard {
         // A runtime that has ended still lists its modules, as unloaded.
         if self.0.ended.borrow().is_none() {
             let _factories = std::mem::take(&mut *self.0.known.lock());
+            #[cfg(feature = "http")]
+            self.0.http.drop_servers();
         }
     }
 }

@@ -96,12 +96,7 @@ impl ModuleTable {
     }
 
     pub(super) async fn health(&self) -> Vec<ModuleHealth> {
-        self.health_of(|_| true).await
-    }
-
-    pub(super) async fn health_of(&self, is_wanted: fn(&Instance) -> bool) -> Vec<ModuleHealth> {
-        let mut table = self.all().to_vec();
-        table.retain(|loaded| is_wanted(&loaded.current()));
+        let table = self.all();
         let checks = table.iter().map(|loaded| async {
             let why = loaded.current().health().await.err().map(|why| why.to_string());
             ModuleHealth { module: loaded.name.clone(), why }

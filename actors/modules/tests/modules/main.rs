@@ -15,6 +15,8 @@ mod http;
 #[cfg(all(feature = "http", feature = "database"))]
 mod page;
 #[cfg(all(feature = "http", feature = "database"))]
+mod readiness;
+#[cfg(all(feature = "http", feature = "database"))]
 mod reading;
 #[cfg(feature = "http")]
 mod reconfigure;
