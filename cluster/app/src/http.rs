@@ -1,10 +1,16 @@
-//! The HTTP server of an application: its routes, its address and its readiness.
+//! The HTTP server of an application: its routes, its layers, its address and its readiness.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use umbel_modules::__private::SHUTDOWN_DELAY;
-use umbel_modules::{HttpConfig, RuntimeBuilder};
+use axum::extract::Request;
+use axum::response::IntoResponse;
+use axum::routing::Route;
+use serde::de::DeserializeOwned;
+use tower::{Layer, Service};
+use umbel_modules::__private::{SHUTDOWN_DELAY, change_server};
+use umbel_modules::{Failure, HttpConfig, RuntimeBuilder};
 
 use crate::app::App;
 use crate::builder::AppBuilder;
@@ -25,6 +31,74 @@ impl AppBuilder {
             let app = App::of(module.context())?;
             module.routes(routes.clone().with_state(app));
             Ok(())
+        })
+    }
+
+    /// Adds a tower layer, such as CORS or compression, around the routes of all modules and the server's own errors.
+    ///
+    /// Each call wraps the earlier ones, so add CORS last. `/healthz`, `/readyz`, `/metrics` and the admin API pass
+    /// no layer. [`HttpServerBuilder::layer`](umbel_http::HttpServerBuilder::layer) has the details.
+    ///
+    /// The layer also gets requests while the application starts and stops. So a login that calls actors
+    /// belongs in [`routes_with`](Self::routes_with).
+    ///
+    /// ```
+    /// use umbel::App;
+    /// use umbel::http::axum::{middleware::map_response, response::Response};
+    ///
+    /// let no_frames = async |response: Response| ([("x-frame-options", "DENY")], response);
+    /// let shop = App::builder("shop").layer(map_response(no_frames));
+    /// # drop(shop);
+    /// ```
+    pub fn layer<L>(self, layer: L) -> Self
+    where
+        L: Layer<Route> + Clone + Send + Sync + 'static,
+        L::Service: Service<Request> + Clone + Send + Sync + 'static,
+        <L::Service as Service<Request>>::Response: IntoResponse + 'static,
+        <L::Service as Service<Request>>::Error: Into<Infallible> + 'static,
+        <L::Service as Service<Request>>::Future: Send + 'static,
+    {
+        self.with_runtime(|it| change_server(it, move |server, _| Ok(server.layer(layer.clone()))))
+    }
+
+    /// Adds the [`layer`](Self::layer) that `make` builds from the application and the program's own settings.
+    /// Their type is the same as in [`routes_with`](Self::routes_with).
+    ///
+    /// `make` runs before the server starts, once for each address that is tried. Its error fails the start.
+    /// A reload does not change the layer.
+    ///
+    /// ```
+    /// use umbel::App;
+    /// use umbel::http::axum::{http::HeaderValue, middleware::map_response, response::Response};
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Settings {
+    ///     origin: String,
+    /// }
+    ///
+    /// let shop = App::builder("shop").layer_with(|_app, settings: Settings| {
+    ///     let cors = [("access-control-allow-origin", HeaderValue::try_from(settings.origin)?)];
+    ///     Ok(map_response(move |response: Response| std::future::ready((cors.clone(), response))))
+    /// });
+    /// # drop(shop);
+    /// ```
+    pub fn layer_with<S, L>(
+        self,
+        make: impl Fn(App, S) -> Result<L, Failure> + Send + Sync + 'static,
+    ) -> Self
+    where
+        S: DeserializeOwned + 'static,
+        L: Layer<Route> + Clone + Send + Sync + 'static,
+        L::Service: Service<Request> + Clone + Send + Sync + 'static,
+        <L::Service as Service<Request>>::Response: IntoResponse + 'static,
+        <L::Service as Service<Request>>::Error: Into<Infallible> + 'static,
+        <L::Service as Service<Request>>::Future: Send + 'static,
+    {
+        // The section of the settings needs a module of its name.
+        self.register(|_| Ok(())).with_runtime(|runtime| {
+            change_server(runtime, move |server, context| {
+                Ok(server.layer(make(App::of(context)?, crate::routes::settings(context)?)?))
+            })
         })
     }
 }
