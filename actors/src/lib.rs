@@ -132,7 +132,10 @@ pub mod __private {
     }
     pub mod feeds {
         pub use crate::live::error::stopped;
-        pub use crate::live::position::{format_position, parse_position};
+        pub use crate::live::position::{
+            client_position, entry_of, fallback_of, false_position, format_position, parse_position,
+        };
+        pub use crate::live::progress::Reporter;
     }
     pub mod guess {
         pub use crate::methods::guess::{class_of, is, is_unanswered};

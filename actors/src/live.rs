@@ -5,14 +5,14 @@ mod feed;
 mod origin;
 pub(crate) mod position;
 pub(crate) mod presence;
-mod progress;
+pub(crate) mod progress;
 mod recorded;
 mod remote;
 mod sender;
 mod source;
 
 #[doc(no_inline)]
-pub use futures_util::{Stream, StreamExt, stream};
+pub use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 pub use self::error::FeedError;
 pub use self::feed::Feed;

@@ -21,6 +21,7 @@ pub(crate) mod inspection;
 mod interface;
 mod invocation;
 mod once;
+mod positioned;
 mod receiver;
 mod responder;
 mod returns;

@@ -8,7 +8,9 @@ use umbel_derive::DebugAsDisplay;
 
 use super::position::Position;
 
-/// The reason why a [`Feed`](super::Feed) has ended before its source. It is always the last item.
+/// The reason why a [`Feed`](super::Feed) has ended before its source. It is the last item.
+///
+/// The one exception is a feed of events in an HTTP response, which goes on after an old event that it cannot decode.
 // This crosses nodes, so variants are only ever appended.
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Serialize, Deserialize, Error)]
 #[non_exhaustive]

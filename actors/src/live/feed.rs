@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::error::FeedError;
 use super::origin::Origin;
 use super::position::Position;
+use super::progress::Progress;
 use super::source::Source;
 use crate::wire::ActorPath;
 
@@ -99,13 +100,20 @@ impl<T> Stream for Feed<T> {
     type Item = Result<T, FeedError>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let source = self.get_mut().state.get_mut();
+        let Self { state, start } = self.get_mut();
+        let source = state.get_mut();
         let item = match source {
             State::Open(items) => ready!(items.poll_next_unpin(cx)),
             State::Sent(_) => Some(Err(FeedError::failed("it was sent to another node"))),
             State::Ended => None,
         };
-        if !matches!(item, Some(Ok(_))) {
+        let goes_on = match &item {
+            Some(Ok(_)) => true,
+            // Only a feed of events has a start.
+            Some(Err(why)) => start.is_some() && Progress::report_error(why),
+            None => false,
+        };
+        if !goes_on {
             *source = State::Ended;
         }
         Poll::Ready(item)

@@ -1,6 +1,7 @@
 //! Places in the events of one durable actor.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -8,9 +9,27 @@ use serde::{Deserialize, Serialize};
 /// The place of an event among those of its actor. It is short text, valid on all nodes and after restarts.
 ///
 /// Any text converts to a position. The feed that begins after it refuses a false one.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Position(Arc<str>);
+pub struct Position {
+    text: Arc<str>,
+    #[serde(skip)]
+    pub(super) provenance: Option<Arc<Provenance>>,
+}
+
+/// The place from which this process has a position. It is no part of the position's value.
+#[derive(Debug)]
+pub(super) enum Provenance {
+    /// A feed, which counts the clones of this value to find out whether its events are still being worked on.
+    Feed,
+    /// The last id of a client. The position's text is the entry of the main feed, or empty.
+    Client {
+        /// The entries of the further feeds, by their labels.
+        further: Vec<(u32, Position)>,
+        /// The start of a feed without an entry.
+        otherwise: Start,
+    },
+}
 
 /// The place at which a feed of events begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,19 +47,37 @@ impl Position {
     /// Returns the text.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.text
+    }
+
+    pub(super) fn with(&self, provenance: Option<Arc<Provenance>>) -> Self {
+        Self { text: self.text.clone(), provenance }
+    }
+}
+
+impl PartialEq for Position {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for Position {}
+
+impl Hash for Position {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.text.hash(state);
     }
 }
 
 impl From<&str> for Position {
     fn from(text: &str) -> Self {
-        Self(text.into())
+        Self { text: text.into(), provenance: None }
     }
 }
 
 impl From<String> for Position {
     fn from(text: String) -> Self {
-        Self(text.into())
+        Self { text: text.into(), provenance: None }
     }
 }
 
@@ -52,8 +89,52 @@ impl From<Position> for Start {
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text)
     }
+}
+
+impl fmt::Debug for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Position").field(&self.text).finish()
+    }
+}
+
+/// Returns a position from which each feed of a response takes its own entry, or else begins at `otherwise`.
+#[must_use]
+pub fn client_position(
+    main: &Position,
+    further: Vec<(u32, Position)>,
+    otherwise: Start,
+) -> Position {
+    main.with(Some(Arc::new(Provenance::Client { further, otherwise })))
+}
+
+/// Returns the start of a feed without an entry, if a start has a [`client_position`].
+#[must_use]
+pub fn fallback_of(start: &Start) -> Option<&Start> {
+    let Start::After(id) = start else { return None };
+    match id.provenance.as_deref()? {
+        Provenance::Client { otherwise, .. } => Some(otherwise),
+        Provenance::Feed => None,
+    }
+}
+
+/// Returns a feed's entry in a [`client_position`]. The main feed has no label.
+#[must_use]
+pub fn entry_of(id: &Position, label: Option<u32>) -> Option<Position> {
+    match (label, id.provenance.as_deref()) {
+        (None, _) => (!id.text.is_empty()).then(|| id.with(None)),
+        (Some(label), Some(Provenance::Client { further, .. })) => {
+            further.iter().find(|it| it.0 == label).map(|it| it.1.clone())
+        }
+        (Some(_), _) => None,
+    }
+}
+
+/// Returns a position of format 1 that each feed refuses.
+#[must_use]
+pub fn false_position() -> Position {
+    format_position([0, 1, 0])
 }
 
 /// Returns a position of format 1, which has the version and three hexadecimal numbers.

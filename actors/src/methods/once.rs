@@ -17,10 +17,10 @@ pub struct Once<'a, A: Interface, M: Method<A>> {
     id: String,
 }
 
-/// An interface whose calls have [`Call::once`]: that of a durable actor.
+/// An interface whose calls have [`Call::once`] and [`Call::with_position`]: that of a durable actor.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` keeps no ids, so it cannot recognize a repeated call",
-    note = "only an actor with `#[umbel::actor(durable)]` has `once`"
+    message = "`{Self}` is no durable actor, so it keeps no ids and no events",
+    note = "only an actor with `#[umbel::actor(durable)]` has `once` and `with_position`"
 )]
 pub trait Deduplicates: Interface {}
 

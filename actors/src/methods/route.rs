@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::Error;
 use crate::address::{ASK_DEADLINE, Address};
 use crate::error::AskError;
+use crate::live::Position;
 use crate::message::Message;
 use crate::message::ask::reply::{Answer, Repeatable, Reply};
 use crate::system::System;
@@ -39,6 +40,16 @@ pub trait Route<M>: fmt::Display + Send + Sync + 'static {
         _within: Option<Duration>,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(ready(Err(no_ids(self))))
+    }
+
+    /// Sends an ask that only reads, and waits until it has its answer. Returns the place of that answer among the
+    /// events of its receiver.
+    fn ask_with_position(
+        &self,
+        _message: M,
+        _within: Duration,
+    ) -> BoxFuture<'_, Result<Position, Error>> {
+        Box::pin(ready(Err(no_position(self))))
     }
 
     /// Returns the timeout of an ask whose caller has set none.
@@ -163,6 +174,11 @@ impl IntoKey<String> for &str {
 /// Returns the error of a call with an id to a receiver that would ignore it.
 pub(super) fn no_ids(receiver: impl fmt::Display) -> Error {
     Error::Unsupported(format!("{receiver} is no durable actor, so it keeps no ids"))
+}
+
+/// Returns the error of a call that wants a position from a receiver without events.
+pub(super) fn no_position(receiver: impl fmt::Display) -> Error {
+    Error::Unsupported(format!("{receiver} is no durable actor, so its answer has no position"))
 }
 
 impl Asking {

@@ -1,16 +1,17 @@
 //! One feed of events. It has no task, and holds at most one page.
 
-use std::future::ready;
+use std::future;
 use std::sync::Arc;
+use std::task::ready;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
-use futures_util::stream::{BoxStream, once, unfold};
+use futures_util::stream::{BoxStream, once, poll_fn, unfold};
 use futures_util::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
-use umbel_actors::__private::feeds::stopped;
+use umbel_actors::__private::feeds::{Reporter, fallback_of, stopped};
 use umbel_actors::Clock;
 use umbel_actors::live::{Feed, FeedError, Position, Progress, Recorded, Start};
 
@@ -21,7 +22,7 @@ use super::tail::Anchor;
 use super::{Feeds, Subject, TailGuard};
 use crate::inbox::Inbox;
 use crate::limits::{self, duration, reason};
-use crate::probe::{Origin, observed};
+use crate::probe::{FeedProbe, Origin, observed};
 
 /// Age below which an undecodable event may come from an upgrade that is still under way.
 const RECENT: Duration = Duration::from_secs(600);
@@ -65,37 +66,22 @@ impl Feeds {
         from: Start,
     ) -> Result<Untyped, FeedError> {
         let key = limits::name("key", key).map_err(FeedError::Failed)?;
-        let (begin, origin) = match from {
-            Start::Oldest => (Begin::Oldest, Origin::Oldest),
-            Start::Latest(count) => (Begin::Latest(count), Origin::Latest(count)),
-            Start::After(position) => {
-                let mark = Mark::parse(&position, kind, &key).ok_or(FeedError::InvalidPosition)?;
-                (Begin::After(mark), Origin::After(mark.through))
-            }
-            other => return Err(FeedError::Failed(format!("events cannot begin at {other:?}"))),
-        };
+        // A client's id has several entries, and only the first poll shows which of them is this feed's.
+        let begin =
+            fallback_of(&from).is_none().then(|| Begin::of(&from, kind, &key)).transpose()?;
         let guard = self.join(kind, inbox, Subject::Events(key));
         let key = guard.tail.subject.key().clone();
-        let anchor = guard.tail.anchor(matches!(begin, Begin::Latest(_)));
-        let reader = Box::new(Reader {
-            changes: guard.tail.changed.subscribe(),
-            guard,
-            start: Some((anchor.clone(), begin)),
-            mark: Mark::OLDEST,
-            history: 0,
-            page: None,
-            has_all: false,
-        });
-        let entries =
-            unfold(reader, |mut reader| async move { Some((reader.next().await, reader)) });
-        let entries = observed(self.source.store.feed_probe(), kind, &key, origin, entries.boxed());
+        let anchor = guard.tail.anchor(matches!(begin, Some(Begin::Latest(_))));
+        let (first, probe) = (anchor.clone(), self.source.store.feed_probe());
+        let entries = future::ready(())
+            .map(move |()| Reader::entries(guard, first, &Progress::resume(from), probe));
         let started = move || {
             let key = key.clone();
-            let position = move |end: Option<Mark>| Some(begin.at_end(end?)?.position(kind, &key));
+            let position = move |end: Option<Mark>| Some(begin?.at_end(end?)?.position(kind, &key));
             anchor.clone().mark().map(position).boxed()
         };
         Ok(Untyped {
-            entries,
+            entries: entries.flatten_stream().boxed(),
             started: Box::new(started),
             clock: Some(self.source.system.clock().clone()),
         })
@@ -105,16 +91,17 @@ impl Feeds {
 impl Untyped {
     pub(crate) fn failed(why: FeedError) -> Self {
         Self {
-            entries: once(ready(Err(why))).boxed(),
-            started: Box::new(|| ready(None).boxed()),
+            entries: once(future::ready(Err(why))).boxed(),
+            started: Box::new(|| future::ready(None).boxed()),
             clock: None,
         }
     }
 
     pub(crate) fn decode<E: DeserializeOwned + 'static>(self) -> Feed<Recorded<E>> {
-        let clock = self.clock;
-        let decode = move |entry: Result<Entry, FeedError>| {
+        let (mut entries, clock, mut reporter) = (self.entries, self.clock, Reporter::default());
+        let decode = move |entry: Result<Entry, FeedError>, reporter: &mut Reporter| {
             let Entry { row, position, .. } = entry?;
+            let position = reporter.issue(position);
             match serde_json::from_str(&row.json) {
                 Ok(event) => Ok(Recorded::new(event, position, UNIX_EPOCH + duration(row.at))),
                 Err(why) => Err(FeedError::undecodable(
@@ -124,11 +111,35 @@ impl Untyped {
                 )),
             }
         };
-        Feed::of_results(self.entries.map(decode)).with_start(self.started)
+        let events = poll_fn(move |context| {
+            reporter.begin_poll();
+            let entry = ready!(entries.poll_next_unpin(context));
+            entry.map(|entry| decode(entry, &mut reporter)).into()
+        });
+        Feed::of_results(events).with_start(self.started)
     }
 }
 
 impl Begin {
+    fn of(start: &Start, kind: &str, key: &str) -> Result<Self, FeedError> {
+        match start {
+            Start::Oldest => Ok(Self::Oldest),
+            Start::Latest(count) => Ok(Self::Latest(*count)),
+            Start::After(position) => {
+                Mark::parse(position, kind, key).map(Self::After).ok_or(FeedError::InvalidPosition)
+            }
+            other => Err(FeedError::Failed(format!("events cannot begin at {other:?}"))),
+        }
+    }
+
+    fn origin(self) -> Origin {
+        match self {
+            Self::Oldest => Origin::Oldest,
+            Self::Latest(count) => Origin::Latest(count),
+            Self::After(mark) => Origin::After(mark.through),
+        }
+    }
+
     /// Returns the end of the events, if a feed without a position begins there.
     fn at_end(self, end: Mark) -> Option<Mark> {
         match self {
@@ -140,6 +151,31 @@ impl Begin {
 }
 
 impl Reader {
+    fn entries(
+        guard: TailGuard,
+        anchor: Anchor,
+        start: &Start,
+        probe: Option<Arc<dyn FeedProbe>>,
+    ) -> BoxStream<'static, Result<Entry, FeedError>> {
+        let (kind, key) = (guard.tail.kind, guard.tail.subject.key().clone());
+        let begin = match Begin::of(start, kind, &key) {
+            Ok(begin) => begin,
+            Err(why) => return Untyped::failed(why).entries,
+        };
+        let reader = Box::new(Self {
+            changes: guard.tail.changed.subscribe(),
+            guard,
+            start: Some((anchor, begin)),
+            mark: Mark::OLDEST,
+            history: 0,
+            page: None,
+            has_all: false,
+        });
+        let entries =
+            unfold(reader, |mut reader| async move { Some((reader.next().await, reader)) });
+        observed(probe, kind, &key, begin.origin(), entries.boxed())
+    }
+
     async fn next(&mut self) -> Result<Entry, FeedError> {
         consume_budget().await;
         let entry = self.find().await?;

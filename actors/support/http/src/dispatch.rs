@@ -29,7 +29,7 @@ use crate::metrics::Metrics;
 use crate::origin::Origins;
 use crate::phase::Phases;
 use crate::problem::Problem;
-use crate::readers::{Readers, make_unavailable};
+use crate::readers::{Reader, Readers, make_unavailable};
 use crate::readiness::Readiness;
 use crate::routes::{Found, RESERVED, Routes};
 use crate::tracker::{RequestTracker, TrackedBody};
@@ -192,6 +192,8 @@ impl Routed {
         }
         if is_get {
             readers.admit(&mut response, origin.as_ref(), is_repetition);
+        } else {
+            Reader::mark_as_answer(&mut response);
         }
         response
     }

@@ -35,6 +35,7 @@ pub(crate) struct Event {
 /// The time that a browser waits after the end of a response.
 #[derive(Clone, Copy)]
 pub(crate) enum Retry {
+    Now,
     Soon,
     Later,
     /// A page that has not closed a complete feed should not begin it again.
@@ -45,6 +46,7 @@ impl Retry {
     /// Appends the field. Its value is random, so that clients do not all return at once.
     pub(crate) fn write(self, text: &mut String) {
         let (least_ms, spread_ms) = match self {
+            Self::Now => (50, 100),
             Self::Soon => (500, 2500),
             Self::Later => (15_000, 15_000),
             Self::Tomorrow => (86_400_000, 1),
@@ -63,7 +65,7 @@ impl Event {
         Self { name, id: None, json: data.to_string(), retry: None }
     }
 
-    /// Encodes an item of the main feed.
+    /// Encodes an item. Its id is the position in its own feed.
     pub(crate) fn of(item: &impl Item) -> Result<Self, FeedError> {
         let (value, position) = item.parts();
         Self::of_json(serde_json::to_string(value), position.cloned())

@@ -1,28 +1,34 @@
 //! The feeds of one client, merged into one sequence of events.
+//!
+//! **Invariant:** each id has the position of each feed, up to which the client has received all its items.
 
 mod server_sent;
 mod session;
+mod source;
 mod web_socket;
 
-use std::cell::Cell;
 use std::fmt;
-use std::mem::replace;
+use std::hash::{BuildHasher, RandomState};
+use std::mem::{replace, take};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
-use futures_util::{Stream, StreamExt};
+use futures_util::future::{BoxFuture, Shared, select};
+use futures_util::{FutureExt, Stream, StreamExt};
 use serde_json::{Value, json};
 use tokio::task::coop::poll_proceed;
-use tokio::time::{Instant, Sleep, sleep};
-use umbel_actors::live::{FeedError, Item, Progress};
+use tokio::time::{Sleep, sleep};
+use umbel_actors::__private::feeds::entry_of;
+use umbel_actors::live::{FeedError, Item, Position};
 
 pub use self::server_sent::{SseResponse, sse};
+use self::source::{Source, Step};
 pub use self::web_socket::{WebSocketResponse, websocket};
 use crate::event::{Event, MESSAGE, Retry, is_free_name};
-use crate::last_event_id::{BEGUN, NO_POSITION};
+use crate::last_event_id::{BEGUN, NO_POSITION, format_id, label};
 use crate::problem::Problem;
 use crate::readers::Signals;
 
@@ -41,43 +47,38 @@ const HISTORY_BYTES_MAX: usize = 16 << 20;
 /// Time for which a response goes on after one of its feeds has failed.
 const AFTER_FAILURE: Duration = Duration::from_secs(30);
 
+/// Time for which the feeds outlast a response whose time is up, so that a member stays while its client reconnects.
+const RECONNECTION: Duration = Duration::from_secs(5);
+
+/// A future after which a response must neither send nor handle anything.
+type Until = Shared<BoxFuture<'static, ()>>;
+
 /// A main feed and further ones, which take turns.
+#[derive(Default)]
 struct Feeds {
     /// The main feed is the first. The list is empty after the end.
     sources: Vec<Source>,
     turn: usize,
     history: usize,
     history_bytes: usize,
-    has_sent_id: bool,
-    has_sent_item: bool,
+    /// True once the history has reached a limit, at an event with an id.
+    is_full: bool,
+    /// True if the main feed has sent an item, and has no positions.
+    has_begun: bool,
     has_sent_reset: bool,
     /// True if the client's messages are handled.
     has_handler: bool,
     signals: Arc<Signals>,
+    until: Option<Until>,
+    /// The end that the program has set by time.
+    expiry: Option<Pin<Box<Sleep>>>,
     /// The end of the response, once a feed has failed.
     end: Option<Pin<Box<Sleep>>>,
 }
 
-struct Source {
-    name: &'static str,
-    events: BoxStream<'static, Result<Event, FeedError>>,
-}
-
 impl Feeds {
     fn new<T: Item>(main: impl Stream<Item = Result<T, FeedError>> + Send + 'static) -> Self {
-        let sources = Vec::with_capacity(2);
-        let mut feeds = Self {
-            sources,
-            turn: 0,
-            history: 0,
-            history_bytes: 0,
-            has_sent_id: false,
-            has_sent_item: false,
-            has_sent_reset: false,
-            has_handler: false,
-            signals: Arc::default(),
-            end: None,
-        };
+        let mut feeds = Self { sources: Vec::with_capacity(2), ..Self::default() };
         feeds.add(MESSAGE, main);
         feeds
     }
@@ -87,7 +88,23 @@ impl Feeds {
         name: &'static str,
         feed: impl Stream<Item = Result<T, FeedError>> + Send + 'static,
     ) {
-        self.sources.push(Source { name, events: Box::pin(feed.map(|item| Event::of(&item?))) });
+        let namesakes = self.sources.iter().filter(|it| it.name == name).count();
+        let label = (!self.sources.is_empty()).then(|| label(name, namesakes));
+        self.sources.push(Source::new(name, label, Box::pin(feed.map(|item| Event::of(&item?)))));
+    }
+
+    fn end_at(&mut self, end: BoxFuture<'static, ()>) {
+        let end = match self.until.take() {
+            Some(earlier) => select(earlier, end).map(drop).boxed(),
+            None => end,
+        };
+        self.until = Some(end.shared());
+    }
+
+    /// Ends the response in the last quarter of a time, so that clients that came together do not return together.
+    fn expire_within(&mut self, time: Duration) {
+        let thousandths = (RandomState::new().hash_one(()) % 250) as u32;
+        self.expiry = Some(Box::pin(sleep(time.saturating_sub(time / 1000 * thousandths))));
     }
 
     /// Returns the problem of a name that a page could mistake for another event.
@@ -96,72 +113,103 @@ impl Feeds {
         Some(Problem::internal(format!("a feed cannot be named {name:?}: choose another name")))
     }
 
-    fn poll_main(&mut self, context: &mut Context<'_>) -> Poll<Option<Event>> {
-        let is_repetition = self.signals.is_repetition.get().copied();
-        if is_repetition == Some(true) && !replace(&mut self.has_sent_reset, true) {
-            return Poll::Ready(Some(reset("repeated")));
+    /// Returns the id from which a client resumes all feeds. A main feed without positions makes all begin again.
+    fn id(&self) -> Option<Position> {
+        if self.has_begun {
+            return Some(BEGUN.into());
         }
-        let (polled, progress) =
-            Progress::during(|| self.sources[0].events.poll_next_unpin(context));
-        self.history += progress.history;
-        let event = match polled {
-            Poll::Pending if progress.start.is_none() || self.has_sent_id => return Poll::Pending,
-            Poll::Pending => Event::new("start", Value::Null).at(progress.start),
-            Poll::Ready(Some(Ok(event))) => {
-                let is_first = !replace(&mut self.has_sent_item, true);
-                if is_first && event.id.is_none() && is_repetition.is_some() {
-                    self.has_sent_id = true;
-                    return Poll::Ready(Some(event.at(Some(BEGUN.into()))));
+        let further = self.sources.iter().filter_map(|it| it.progress.label.zip(it.sent.as_ref()));
+        format_id(self.sources[0].sent.as_ref(), further)
+    }
+
+    fn poll_source(&mut self, index: usize, context: &mut Context<'_>) -> Poll<Option<Event>> {
+        let polled = self.sources[index].poll(context);
+        // A feed that has not begun yet must keep its entry in the ids.
+        if let Some(id) = self.sources[index].progress.client_id.take() {
+            for source in self.sources.iter_mut().filter(|it| it.sent.is_none()) {
+                source.sent = entry_of(&id, source.progress.label);
+            }
+        }
+        let source = &mut self.sources[index];
+        let (name, has_feed) = (source.name, source.progress.has_feed());
+        let history = take(&mut source.progress.history);
+        self.history += history;
+        let event = match source.step(polled) {
+            None => return Poll::Pending,
+            Some(Step::Item(event)) if event.id.is_some() => {
+                self.has_begun &= index > 0;
+                Event { name, ..event }.at(self.id())
+            }
+            Some(Step::Item(event)) => Event { name, ..event },
+            Some(Step::FirstItem(event)) => {
+                let is_repeated = index == 0 && self.signals.is_repetition.get().is_some();
+                self.has_begun |= is_repeated;
+                Event { name, ..event }.at(self.id().filter(|_| is_repeated || has_feed))
+            }
+            Some(Step::Passed) => Event::new("start", Value::Null).at(self.id()),
+            Some(Step::Skipped) => {
+                let data = if index == 0 { Value::Null } else { json!({ "feed": name }) };
+                let event = Event::new("skipped", data).at(self.id());
+                if !has_feed {
+                    return self.finish(Some(event));
                 }
                 event
             }
-            Poll::Ready(Some(Err(why))) => return self.end_main(last_event(why)),
-            Poll::Ready(None) => {
+            Some(Step::Failed(why)) => return self.fail(index, &why),
+            Some(Step::Complete) if index > 0 => return Poll::Pending,
+            Some(Step::Complete) => {
                 return self.finish(Some(Event::new("end", Value::Null).retry(Retry::Tomorrow)));
             }
         };
-        if progress.history > 0 {
+        if history > 0 {
             self.history_bytes += event.json.len();
         }
         // Only an event with an id may be the last, because the client would otherwise never advance.
-        if event.id.is_some() {
-            self.has_sent_id = true;
-            if self.history >= HISTORY_MAX || self.history_bytes >= HISTORY_BYTES_MAX {
-                return self.finish(Some(event));
-            }
-        }
+        self.is_full = event.id.is_some()
+            && !self.has_begun
+            && (self.history >= HISTORY_MAX || self.history_bytes >= HISTORY_BYTES_MAX);
         Poll::Ready(Some(event))
     }
 
-    /// Ends the main feed. If a new request may fail as well, the rest of the response goes on.
-    fn end_main(&mut self, last: Option<Event>) -> Poll<Option<Event>> {
-        let has_rest = self.has_handler || self.sources.len() > 1;
-        match last {
-            // With a new id, the next request gets past the error.
-            Some(event) if has_rest && event.id.is_none() => {
-                self.sources[0].events = Box::pin(futures_util::stream::pending());
-                self.end.get_or_insert_with(|| Box::pin(sleep(AFTER_FAILURE)));
-                Poll::Ready(Some(Event { retry: None, ..event }))
-            }
-            last => self.finish(last),
-        }
-    }
-
-    fn poll_further(&mut self, index: usize, context: &mut Context<'_>) -> Poll<Option<Event>> {
-        let Source { name, events } = &mut self.sources[index];
-        let name = *name;
-        let last = match ready!(events.poll_next_unpin(context)) {
-            Some(Ok(event)) => return Poll::Ready(Some(Event { name, id: None, ..event })),
-            last => last,
+    /// Reports the error of a feed. If a new request may fail as well, the rest of the response goes on.
+    fn fail(&mut self, index: usize, why: &FeedError) -> Poll<Option<Event>> {
+        let source = &self.sources[index];
+        // A new request helps only if the client's id is the cause.
+        let is_resumed = index == 0 || source.sent.is_some();
+        let event = match why {
+            FeedError::Interrupted(_) => return self.finish(self.interruption()),
+            FeedError::InvalidPosition if is_resumed => return self.reset("invalid"),
+            FeedError::Expired if is_resumed => return self.reset("expired"),
+            FeedError::Restored if is_resumed => return self.reset("restored"),
+            // The next request may reach a node that knows the event's type.
+            FeedError::Undecodable { .. } if index == 0 => Event::new("unavailable", Value::Null),
+            _ => Event::new("failed", json!({ "feed": source.name })).retry(Retry::Later),
         };
-        *events = Box::pin(futures_util::stream::pending());
-        let Some(Err(why)) = last else { return Poll::Pending };
-        log(name, &why);
-        if matches!(why, FeedError::Interrupted(_)) {
-            return self.finish(None);
+        if !self.has_handler && self.sources.len() == 1 {
+            return self.finish(Some(event));
         }
         self.end.get_or_insert_with(|| Box::pin(sleep(AFTER_FAILURE)));
-        Poll::Ready(Some(failed(name)))
+        Poll::Ready(Some(Event { retry: None, ..event }))
+    }
+
+    /// Returns the last event of a response that is cut off, unless its client can simply resume.
+    fn interruption(&self) -> Option<Event> {
+        let can_resume = self.sources[0].sent.is_some()
+            && !self.has_begun
+            && !self.signals.is_answer.load(Ordering::Relaxed);
+        (!can_resume).then(|| Event::new("unavailable", Value::Null))
+    }
+
+    fn reset(&mut self, reason: &str) -> Poll<Option<Event>> {
+        self.finish(Some(reset(reason)))
+    }
+
+    fn expire(&mut self) -> Poll<Option<Event>> {
+        let last =
+            self.interruption().unwrap_or_else(|| Event::new("start", Value::Null).at(self.id()));
+        let sources = take(&mut self.sources);
+        tokio::spawn(sleep(RECONNECTION).map(move |()| drop(sources)));
+        Poll::Ready(Some(last.retry(Retry::Now)))
     }
 
     fn finish(&mut self, last: Option<Event>) -> Poll<Option<Event>> {
@@ -175,18 +223,26 @@ impl Stream for Feeds {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Event>> {
         let count = self.sources.len();
-        if count == 0 || self.end.as_mut().is_some_and(|end| end.as_mut().poll(context).is_ready())
-        {
+        if count == 0 || is_ready(&mut self.end, context) {
             return self.finish(None);
+        }
+        if self.is_full || is_ready(&mut self.until, context) {
+            let last = self.interruption();
+            return self.finish(last);
+        }
+        if is_ready(&mut self.expiry, context) {
+            return self.expire();
+        }
+        if self.signals.is_repetition.get() == Some(&true)
+            && !replace(&mut self.has_sent_reset, true)
+        {
+            return Poll::Ready(Some(reset("repeated")));
         }
         // A feed that is always ready must not keep the thread.
         let budget = ready!(poll_proceed(context));
         for step in 0..count {
             let index = (self.turn + step) % count;
-            let polled = match index {
-                0 => self.poll_main(context),
-                _ => self.poll_further(index, context),
-            };
+            let polled = self.poll_source(index, context);
             if polled.is_ready() {
                 self.turn = index + 1;
                 budget.made_progress();
@@ -205,48 +261,11 @@ impl fmt::Debug for Feeds {
     }
 }
 
-/// Returns the event that reports an error of the main feed, unless the client can simply resume.
-fn last_event(why: FeedError) -> Option<Event> {
-    log(MESSAGE, &why);
-    Some(match why {
-        FeedError::Interrupted(_) => return None,
-        FeedError::InvalidPosition => reset("invalid"),
-        FeedError::Expired => reset("expired"),
-        FeedError::Restored => reset("restored"),
-        // The next request may reach a node that knows the event's type.
-        FeedError::Undecodable { is_recent: true, .. } => Event::new("unavailable", Value::Null),
-        FeedError::Undecodable { position, .. } => {
-            Event::new("skipped", Value::Null).at(Some(position))
-        }
-        _ => failed(MESSAGE).retry(Retry::Later),
-    })
+fn is_ready(end: &mut Option<impl Future + Unpin>, context: &mut Context<'_>) -> bool {
+    end.as_mut().is_some_and(|end| end.poll_unpin(context).is_ready())
 }
 
+/// Returns the event after which all feeds begin again.
 fn reset(reason: &str) -> Event {
     Event::new("reset", json!({ "reason": reason })).at(Some(NO_POSITION.into()))
-}
-
-fn failed(feed: &str) -> Event {
-    Event::new("failed", json!({ "feed": feed }))
-}
-
-/// Counts an error and logs it. All readers of a feed fail together, so a thread warns once in 10 s.
-fn log(feed: &'static str, why: &FeedError) {
-    thread_local! {
-        static WARNED: Cell<Option<Instant>> = const { Cell::new(None) };
-    }
-    let (kind, is_usual) = match why {
-        FeedError::Interrupted(_) => ("interrupted", true),
-        FeedError::InvalidPosition | FeedError::Expired => ("reset", true),
-        FeedError::Restored => ("reset", false),
-        FeedError::Undecodable { is_recent: false, .. } => ("skipped", false),
-        _ => ("failed", false),
-    };
-    metrics::counter!("umbel_http_feed_errors_total", "kind" => kind).increment(1);
-    if is_usual || WARNED.get().is_some_and(|at| at.elapsed() < Duration::from_secs(10)) {
-        tracing::debug!(feed, %why, "a client's feed has ended early");
-    } else {
-        WARNED.set(Some(Instant::now()));
-        tracing::warn!(feed, %why, "a client's feed has ended early");
-    }
 }

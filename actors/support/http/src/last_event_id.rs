@@ -1,12 +1,16 @@
-//! The position from which a client resumes a feed.
+//! The id from which a client resumes its feeds.
+//!
+//! An id is the position of the main feed, or nothing, and then `,LABEL:POSITION` for each further feed of events.
 
 use std::convert::Infallible;
+use std::fmt::Write;
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
-use umbel_actors::__private::feeds::parse_position;
+use umbel_actors::__private::feeds::{client_position, false_position, parse_position};
+use umbel_actors::__private::rendezvous::place;
 use umbel_actors::live::{Position, Start};
 
 /// The id that stands for no position. After an empty id a browser would send no header, so that an
@@ -21,27 +25,80 @@ pub(crate) const BEGUN: &str = "~";
 /// It reads the header `Last-Event-ID`, or else the query parameter `last_event_id`, because a page
 /// cannot set headers for a new `EventSource` or a WebSocket. It rejects no request: the feed
 /// refuses a false position.
+///
+/// The id has a position for each feed of events in the response. Begin each of them with a clone,
+/// and each takes its own position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LastEventId(Option<Position>);
+pub struct LastEventId {
+    main: Option<Position>,
+    further: Vec<(u32, Position)>,
+}
 
 impl LastEventId {
     /// Returns the start after the client's last event. A new client gets up to `count` stored events.
     #[must_use]
     pub fn or_latest(self, count: usize) -> Start {
-        self.0.map_or(Start::Latest(count), Start::After)
+        self.or(Start::Latest(count))
     }
 
     /// Returns the start after the client's last event. A new client gets all stored events.
     #[must_use]
     pub fn or_oldest(self) -> Start {
-        self.0.map_or(Start::Oldest, Start::After)
+        self.or(Start::Oldest)
     }
 
-    /// Returns the position that the client has sent.
+    /// Returns the position that the client has sent for the main feed.
     #[must_use]
     pub fn position(&self) -> Option<&Position> {
-        self.0.as_ref()
+        self.main.as_ref()
     }
+
+    fn or(self, otherwise: Start) -> Start {
+        if self.main.is_none() && self.further.is_empty() {
+            return otherwise;
+        }
+        let main = self.main.unwrap_or_else(|| "".into());
+        Start::After(client_position(&main, self.further, otherwise))
+    }
+
+    /// Reads the entries from the end, because a program's own position may contain a comma.
+    fn parse(mut id: &str) -> Self {
+        let mut further = Vec::new();
+        while let Some((rest, entry)) = id.rsplit_once(',')
+            && let Some((label, position)) = entry.split_once(':')
+            && let (Ok(label), Some(_)) = (u32::from_str_radix(label, 16), parse_position(position))
+        {
+            further.push((label, position.into()));
+            id = rest;
+        }
+        // The main feed's position also knows the others, so that a feed that begins there keeps their entries.
+        let main = (!["", NO_POSITION, BEGUN].contains(&id))
+            .then(|| client_position(&id.into(), further.clone(), false_position().into()));
+        Self { main, further }
+    }
+}
+
+/// Returns the label of a further feed that follows this many of the same name. It never changes, because clients keep ids.
+pub(crate) fn label(name: &str, namesakes: usize) -> u32 {
+    (place(name.as_bytes()).wrapping_add(namesakes as u64) & 0xffff_ffff) as u32
+}
+
+/// Returns the id with these positions, unless there is none.
+pub(crate) fn format_id<'a>(
+    main: Option<&Position>,
+    further: impl Iterator<Item = (u32, &'a Position)>,
+) -> Option<Position> {
+    let mut entries = String::new();
+    for (label, position) in further {
+        // Only a program's own position has another form. It cannot be told from the main feed's.
+        let position =
+            parse_position(position.as_str()).map_or_else(false_position, |_| position.clone());
+        let _ = write!(entries, ",{label:x}:{position}");
+    }
+    if entries.is_empty() {
+        return main.cloned();
+    }
+    Some(format!("{}{entries}", main.map_or("", Position::as_str)).into())
 }
 
 fn last_id(headers: &HeaderMap, uri: &Uri) -> Option<String> {
@@ -58,19 +115,20 @@ pub(crate) fn repeats_feed(headers: &HeaderMap, uri: &Uri) -> bool {
     last_id(headers, uri).is_some_and(|id| id == BEGUN)
 }
 
-/// Returns whether these are the headers of an `EventSource` whose last id has the form of a position
+/// Returns whether these are the headers of an `EventSource` whose last id has a position
 /// in a durable actor's events.
 pub(crate) fn resumes_feed(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name)?.to_str().ok();
+    let has_position =
+        |id: &str| parse_position(id).is_some() || !LastEventId::parse(id).further.is_empty();
     text(ACCEPT.as_str()) == Some("text/event-stream")
-        && text("last-event-id").and_then(parse_position).is_some()
+        && text("last-event-id").is_some_and(has_position)
 }
 
 impl<S: Sync> FromRequestParts<S> for LastEventId {
     type Rejection = Infallible;
 
     async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let id = last_id(&request.headers, &request.uri);
-        Ok(Self(id.filter(|id| !["", NO_POSITION, BEGUN].contains(&id.as_str())).map(Into::into)))
+        Ok(last_id(&request.headers, &request.uri).map(|id| Self::parse(&id)).unwrap_or_default())
     }
 }

@@ -55,6 +55,8 @@ pub struct Reader {
 pub(crate) struct Signals {
     /// Whether the client has items of a feed without positions. It is set only for a reader.
     pub(crate) is_repetition: OnceLock<bool>,
+    /// True if the request is no GET, so that its client does not resume.
+    pub(crate) is_answer: AtomicBool,
     /// Makes a WebSocket close.
     pub(crate) stop: Notify,
 }
@@ -154,6 +156,13 @@ impl Reader {
     /// Makes the server end the events when a future resolves, even if the client does not read.
     pub fn end_at(&mut self, end: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static) {
         self.end = Some(Arc::new(end));
+    }
+
+    /// Notes that the feeds of a response answer a request that its client does not repeat.
+    pub(crate) fn mark_as_answer(response: &mut Response) {
+        if let Some(reader) = Self::of(response) {
+            reader.signals.is_answer.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Returns the server's options, or `None` if it has refused this reader.

@@ -25,6 +25,7 @@ mod processes;
 mod projections;
 mod refusals;
 mod replicas;
+mod resuming;
 mod server;
 mod state;
 mod stored;

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::Extension;
 use axum::body::Body;
@@ -22,25 +23,26 @@ pub struct SseResponse(Feeds);
 
 /// Returns a response that sends a feed to a browser's `EventSource`.
 ///
-/// Each item is one message with JSON. The position of a [`Recorded`](umbel_actors::live::Recorded)
-/// item is its id, from which [`LastEventId`](crate::LastEventId) resumes. The feed is dropped when
-/// the connection closes.
+/// Each item is one message with JSON. A [`Recorded`](umbel_actors::live::Recorded) item has an id,
+/// from which [`LastEventId`](crate::LastEventId) resumes all feeds of events, also through a filter.
+/// The feeds are dropped when the connection closes.
 ///
-/// An interrupted feed, a reload and a shutdown only end the response, so that the browser
-/// reconnects. So do 10,000 stored events, or 16 MiB of them. Other causes have a named event:
+/// A reload and a shutdown only end the response to a GET, so that the browser reconnects. So do an
+/// interrupted feed, and 10,000 stored events or 16 MiB of them, if the client has a position. Other
+/// causes have a named event:
 ///
 /// | event | meaning | the browser reconnects |
 /// |---|---|---|
-/// | `reset` | the position is false, expired or lost in a restore | within 3 s, without a position |
-/// | `skipped` | one event cannot be encoded, or still not decoded after 10 minutes | within 3 s, after that event |
+/// | `reset` | a position is false, expired or lost in a restore, so all feeds begin again | within 3 s, without a position |
 /// | `failed` | the feed has failed | within 30 s |
-/// | `unavailable` | the server cannot serve the feed now | within 30 s |
+/// | `unavailable` | the server cannot serve the feed now, or has cut it off | within 30 s |
 /// | `end` | the feed is complete | after a day, unless the page closes it |
 ///
-/// The event `start` only carries the id at which a feed begins that has no event yet.
+/// Two events do not end the response. `start` only carries an id that has moved without an item.
+/// `skipped` stands for an event that cannot be encoded, or still not decoded after 10 minutes.
 ///
-/// A feed without positions begins again with each connection. Umbel's server gives its first item
-/// the id `~`, and sends `reset` first to a client that returns with that id.
+/// A feed without positions begins again with each connection. If it is the main one, all others do
+/// too: Umbel's server gives its first item the id `~`, and sends `reset` to a client that returns with it.
 pub fn sse<T: Item>(
     feed: impl Stream<Item = Result<T, FeedError>> + Send + 'static,
 ) -> SseResponse {
@@ -48,7 +50,9 @@ pub fn sse<T: Item>(
 }
 
 impl SseResponse {
-    /// Adds a feed whose events have a name and no id. The feeds take turns.
+    /// Adds a feed whose events have a name. The feeds take turns.
+    ///
+    /// A feed of events resumes if it begins at a clone of the [`LastEventId`](crate::LastEventId).
     ///
     /// The response outlasts this feed's completion. If this feed or the main one fails or is
     /// unavailable, the others go on for 30 s, and then the response ends.
@@ -59,6 +63,25 @@ impl SseResponse {
         feed: impl Stream<Item = Result<T, FeedError>> + Send + 'static,
     ) -> Self {
         self.0.add(name, feed);
+        self
+    }
+
+    /// Ends the whole response as soon as a future resolves, as at a logout. No further item is sent.
+    ///
+    /// The response ends as an interrupted one does. So the browser reconnects, and your handler can refuse it.
+    /// With several calls, the first future that resolves ends the response.
+    pub fn until(mut self, end: impl Future + Send + 'static) -> Self {
+        self.0.end_at(Box::pin(async move { _ = end.await }));
+        self
+    }
+
+    /// Ends the response after at most this time, and not before three quarters of it.
+    ///
+    /// The browser reconnects at once, so your handler checks its login again. The feeds are dropped 5 s
+    /// later, so a member of a room stays if its page reconnects, and leaves if it does not. Behind a
+    /// proxy, the server has no other way to notice a client that has vanished.
+    pub fn lasts(mut self, time: Duration) -> Self {
+        self.0.expire_within(time);
         self
     }
 }

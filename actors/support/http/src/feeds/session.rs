@@ -8,14 +8,14 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
 use axum::http::StatusCode;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{FutureExt, SinkExt, StreamExt};
 use tokio::sync::{Mutex, Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-use super::{Feeds, KEEP_ALIVE};
+use super::{Feeds, KEEP_ALIVE, Until};
 use crate::options::HttpOptions;
 use crate::problem::Problem;
 
@@ -55,6 +55,7 @@ pub(super) async fn serve(
     let output = Mutex::new(output);
     let mut messages = Messages { input, output: &output, answered: 0, unsent: None };
     let (end, ended) = oneshot::channel();
+    let until = feeds.until.clone();
     let mut has_sent_all = false;
     let sending = async {
         let _ = end.send(tokio::select! {
@@ -70,7 +71,7 @@ pub(super) async fn serve(
     };
     let code = tokio::select! {
         biased;
-        code = messages.receive(handler, ended, options) => code,
+        code = messages.receive(handler, ended, until, options) => code,
         code = sending => code,
     };
     let _ = timeout(REFUSE_WITHIN, messages.refuse_rest()).await;
@@ -133,6 +134,7 @@ impl Messages<'_> {
         &mut self,
         mut handler: Option<Handler>,
         mut ended: oneshot::Receiver<u16>,
+        mut until: Option<Until>,
         options: &HttpOptions,
     ) -> u16 {
         loop {
@@ -146,6 +148,7 @@ impl Messages<'_> {
             let received = tokio::select! {
                 biased;
                 code = &mut ended => return code.unwrap_or(close_code::AWAY),
+                Some(()) = OptionFuture::from(until.as_mut()) => return close_code::AWAY,
                 received = next => received,
             };
             let json = match received {
@@ -213,8 +216,10 @@ async fn handle(handler: &mut Option<Handler>, json: &[u8], deadline: Duration) 
     let handling = async {
         match handler.as_mut().map(|handle| handle(json)) {
             Some(Ok(handling)) => handling.await,
-            _ => Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY)
-                .detail("the message does not have the expected form")),
+            Some(Err(why)) => Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY)
+                .detail(format!("the message does not have the expected form: {why}"))),
+            None => Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY)
+                .detail("this socket takes no messages")),
         }
     };
     match timeout(deadline, AssertUnwindSafe(handling).catch_unwind()).await {

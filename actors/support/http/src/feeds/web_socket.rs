@@ -1,6 +1,7 @@
 //! Feeds and a client's messages on a WebSocket.
 
 use std::fmt;
+use std::time::Duration;
 
 use axum::extract::ws::WebSocketUpgrade;
 use axum::response::{IntoResponse, Response};
@@ -59,6 +60,21 @@ impl WebSocketResponse {
         feed: impl Stream<Item = Result<T, FeedError>> + Send + 'static,
     ) -> Self {
         self.feeds.add(name, feed);
+        self
+    }
+
+    /// Ends the whole response as soon as a future resolves, as at a logout. No further item is sent.
+    ///
+    /// No further message is handled either, except that a running handler finishes. The socket closes with the
+    /// code 1001. See [`SseResponse::until`](crate::SseResponse::until).
+    pub fn until(mut self, end: impl Future + Send + 'static) -> Self {
+        self.feeds.end_at(Box::pin(async move { _ = end.await }));
+        self
+    }
+
+    /// Closes the socket after at most this time, as [`SseResponse::lasts`](crate::SseResponse::lasts) does.
+    pub fn lasts(mut self, time: Duration) -> Self {
+        self.feeds.expire_within(time);
         self
     }
 

@@ -7,7 +7,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures_util::stream::{self, iter, pending};
 use futures_util::{FutureExt, StreamExt};
 use serde_json::value::RawValue;
-use tokio::time::timeout;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
 use umbel::http::axum::body::to_bytes;
 use umbel::http::axum::extract::FromRequestParts;
 use umbel::http::axum::http::Request;
@@ -15,7 +16,11 @@ use umbel::http::axum::response::IntoResponse;
 use umbel::http::{LastEventId, Problem, SseResponse, sse};
 use umbel::live::{FeedError, Progress, Recorded, Start};
 
+const SECOND: Duration = Duration::from_secs(1);
+
 type Number = Result<u32, FeedError>;
+
+const UNAVAILABLE: &str = "event: unavailable\ndata: null";
 
 fn recorded<E>(event: E, position: impl ToString) -> Result<Recorded<E>, FeedError> {
     Ok(Recorded::new(event, position.to_string().into(), UNIX_EPOCH))
@@ -40,11 +45,11 @@ async fn each_end_of_a_feed_has_its_event_and_shows_no_detail() {
     let undecodable = |is_recent| FeedError::undecodable("7".into(), "secret".into(), is_recent);
     let failed = "event: failed\ndata: {\"feed\":\"message\"}".to_owned();
     for (why, wanted, wait, status) in [
-        (FeedError::Interrupted("secret".into()), String::new(), 500..3000, 503),
+        (FeedError::Interrupted("secret".into()), UNAVAILABLE.to_owned(), 500..3000, 503),
         (FeedError::InvalidPosition, reset("invalid"), 500..3000, 422),
         (FeedError::Expired, reset("expired"), 500..3000, 410),
         (FeedError::Restored, reset("restored"), 500..3000, 410),
-        (undecodable(true), "event: unavailable\ndata: null".to_owned(), 500..3000, 500),
+        (undecodable(true), UNAVAILABLE.to_owned(), 500..3000, 500),
         (undecodable(false), "event: skipped\ndata: null\nid: 7".to_owned(), 500..3000, 500),
         (FeedError::Failed("secret".into()), failed, 15_000..30_000, 500),
     ] {
@@ -77,7 +82,7 @@ async fn an_event_that_is_no_json_is_reported_as_skipped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn feeds_take_turns_and_only_the_main_one_has_ids() {
+async fn feeds_take_turns_and_a_further_one_that_cannot_resume_has_no_ids() {
     let response = sse(iter([recorded(1, 1), recorded(2, 2), interrupted()]))
         .and("busy", stream::repeat(recorded(0, 9)))
         .and("short", iter([Ok(5)]));
@@ -93,14 +98,14 @@ async fn after_a_further_feed_has_failed_the_main_one_goes_on_for_a_while() {
     let wanted = "data: 1\n\nevent: failed\ndata: {\"feed\":\"other\"}\n\ndata: 2\n\n:\n\n:";
     assert_eq!(read(response).await.0, wanted);
     let response = sse(pending::<Number>()).and("other", iter([interrupted::<u32>()]));
-    assert_eq!(read(response).await.0, "");
+    assert_eq!(read(response).await.0, UNAVAILABLE);
 }
 
 #[tokio::test(start_paused = true)]
 async fn after_the_main_feed_has_failed_the_further_ones_go_on_for_a_while() {
     let recent = FeedError::undecodable("7".into(), "secret".into(), true);
     for why in [recent, FeedError::Failed("secret".into())] {
-        let late = tokio::time::sleep(Duration::from_secs(20)).map(|()| Ok(5)).into_stream();
+        let late = sleep(20 * SECOND).map(|()| Ok(5)).into_stream();
         let (text, retry) = read(sse(iter([Number::Err(why)])).and("price", late)).await;
         assert!(text.contains("event: price\ndata: 5") && retry < 3000, "{text}");
     }
@@ -119,6 +124,30 @@ async fn a_response_ends_after_much_history_but_not_after_many_live_events() {
         let (text, _) = read(sse(feed.chain(iter([interrupted()])))).await;
         assert_eq!(text.lines().next_back().unwrap(), format!("id: {wanted}"));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn when_the_first_future_of_until_resolves_no_feed_sends_another_item() {
+    let ticks = || iter(1..).then(|it| sleep(SECOND).map(move |()| Number::Ok(it)));
+    let response = sse(ticks()).and("other", ticks());
+    let (text, retry) = read(response.until(sleep(60 * SECOND)).until(sleep(2 * SECOND))).await;
+    assert_eq!(text, format!("data: 1\n\nevent: other\ndata: 1\n\n{UNAVAILABLE}"));
+    assert!(retry < 3000, "{retry}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_lasts_a_minute_ends_in_its_last_quarter_and_keeps_its_feeds_for_a_reconnection()
+ {
+    let (member, room) = oneshot::channel::<()>();
+    let presence = pending::<Number>().inspect(move |_| _ = &member);
+    let response = sse(iter([recorded(1, 7)]).chain(pending())).and("presence", presence);
+    let began = Instant::now();
+    let (text, retry) = read(response.lasts(60 * SECOND)).await;
+    let lasted = began.elapsed();
+    assert!((45 * SECOND..=60 * SECOND).contains(&lasted), "{lasted:?}");
+    assert!(text.ends_with("event: start\ndata: null\nid: 7") && retry < 200, "{text}, {retry}");
+    room.await.unwrap_err();
+    assert_eq!(began.elapsed() - lasted, 5 * SECOND);
 }
 
 #[tokio::test]
@@ -149,6 +178,7 @@ async fn the_last_id_is_that_of_the_header_or_else_of_the_query() {
         (b"", "a=%ff&b&last_event_id=1%2E2", after("1.2")),
         (b"7", "last_event_id=1", after("7")),
         (b"-", "last_event_id=1", Start::Latest(5)),
+        (b"a,b:c,5f:1.2.3.4", "", after("a,b:c")),
         (b"\xff", "", after("\u{fffd}")),
     ] {
         let request = Request::get(format!("/?{query}")).header("last-event-id", header);
