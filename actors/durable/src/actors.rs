@@ -98,7 +98,7 @@ impl<A: Durable> Actors<A> {
         is_tell: bool,
     ) -> Result<Arc<str>, DurableError> {
         let message = json::encode_message(&message);
-        let draft = Draft { key, id, message, is_tell, is_pure_read: false };
+        let draft = Draft { key, id, message, is_tell, is_pure_read: false, position: None };
         self.client.call(draft, self.within).await
     }
 }

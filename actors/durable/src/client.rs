@@ -3,8 +3,9 @@
 mod direct;
 mod joining;
 mod losses;
+mod position;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
@@ -12,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::{FAR_OFF, after};
 use umbel_actors::Backoff;
-use umbel_actors::live::Start;
+use umbel_actors::live::{Position, Start};
 
 use self::losses::Losses;
 use crate::DurableError::{self, Invalid, Unavailable, Unknown};
@@ -48,6 +49,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) is_tell: bool,
     /// True for an ask whose method has no effect, so that it may run again.
     pub(crate) is_pure_read: bool,
+    /// The cell for the position of the answer, if the caller wants one. Its holder may report none.
+    pub(crate) position: Option<&'a OnceLock<Position>>,
 }
 
 /// The failures after which a request is sent again. Any request is repeated after an [`Outcome::Later`].
@@ -71,7 +74,7 @@ impl Client {
         draft: Draft<'_>,
         within: Duration,
     ) -> Result<Arc<str>, DurableError> {
-        let repetition = draft.repetition();
+        let (repetition, position) = (draft.repetition(), draft.position);
         let mut request = self.request(draft).map_err(Invalid)?;
         request.trace = self.shared.system.traces().and_then(|it| it.current()).map(Arc::new);
         let last_tells = &self.inbox.last_tells;
@@ -100,7 +103,7 @@ impl Client {
             Box::pin(self.follow(&request, direct, until)).await?;
             within = until - Instant::now();
         }
-        let result = self.retry(&request, repetition, within).await;
+        let result = self.retry(&request, repetition, position, within).await;
         self.observe(Step::Returned(&request, &result));
         if let (Some(flow), Ok(answer)) = (flow, &result) {
             last_tells.answered(flow, &request, answer);
@@ -130,25 +133,37 @@ impl Client {
     ) -> Result<u64, DurableError> {
         self.shared.store.queues().ok_or_else(|| Unavailable(lacks_queues().to_string()))?;
         let message = Ok(Arc::default());
-        let draft = Draft { key, id: None, message, is_tell: false, is_pure_read: false };
+        let draft =
+            Draft { key, id: None, message, is_tell: false, is_pure_read: false, position: None };
         let request = Request { erases: Some(scope), ..self.request(draft).map_err(Invalid)? };
-        let count = self.retry(&request, Repetition::Never, within.min(FAR_OFF)).await?;
+        let count = self.retry(&request, Repetition::Never, None, within.min(FAR_OFF)).await?;
         count.parse().map_err(|_| Unknown(format!("{count} is no number")))
     }
 
     fn request(&self, draft: Draft<'_>) -> Result<Request, String> {
-        let Draft { key, id, message, is_tell, .. } = draft;
+        let Draft { key, id, message, is_tell, position, .. } = draft;
         let (key, message) = (limits::name("key", key)?, message?);
         let id = id.map(|id| limits::name("id", id)).transpose()?;
         let once = id.map(|id| (id, (json::digest(&message) ^ u64::from(is_tell)).cast_signed()));
         let token = self.shared.random();
-        Ok(Request { key, message, is_tell, once, token, after: None, trace: None, erases: None })
+        Ok(Request {
+            key,
+            message,
+            is_tell,
+            once,
+            token,
+            after: None,
+            trace: None,
+            erases: None,
+            wants_position: position.is_some(),
+        })
     }
 
     async fn retry(
         &self,
         request: &Request,
         repetition: Repetition,
+        position: Option<&OnceLock<Position>>,
         within: Duration,
     ) -> Result<Arc<str>, DurableError> {
         let (began, mut is_in_doubt, mut tries) = (Instant::now(), false, 0);
@@ -181,6 +196,12 @@ impl Client {
             }
             let (why, repeats) = match outcome {
                 Outcome::Answered(answer) => return Ok(answer),
+                Outcome::Positioned(answer, reported) => {
+                    if let Some(position) = position {
+                        position.get_or_init(|| reported);
+                    }
+                    return Ok(answer);
+                }
                 Outcome::Later(why) | Outcome::Full(why) => (Unavailable(why), true),
                 Outcome::Inconclusive(why) => (Unknown(why), false),
                 Outcome::Failed(why) => {
@@ -214,9 +235,10 @@ impl Client {
         if let Some(cluster) = &self.shared.cluster
             && !self.inbox.holds(shard_of(&request.key))
         {
+            let (extensions, request) = (request.extensions(), request.marked());
             let outcome = match repetition {
-                Repetition::Never => cluster.send(self.kind, request.marked(), within).await,
-                _ => cluster.send_repeatable(self.kind, request.marked(), within).await?,
+                Repetition::Never => cluster.send(self.kind, request, within).await,
+                _ => cluster.send_repeatable(self.kind, request, extensions, within).await?,
             };
             return Ok(outcome.unmarked());
         }

@@ -9,6 +9,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::ser::SerializeTupleVariant;
 use serde::{Deserialize, Serialize, Serializer};
 use umbel_actors::{TRACE_STATE_BYTES_MAX, TraceContext};
 
@@ -61,7 +62,8 @@ pub struct Request {
 impl request::Request {
     /// Returns the form in which the request goes to another node.
     pub(crate) fn marked(self) -> Request {
-        let Self { key, message, is_tell, once, token, after, trace, erases } = self;
+        let Self { key, message, is_tell, once, token, after, trace, erases, wants_position: _ } =
+            self;
         let message = match erases {
             Some(Scope::Actor) => "!purge".into(),
             Some(Scope::Mail(Which::All)) => "!cancel".into(),
@@ -80,7 +82,17 @@ impl Request {
         let erases = scope_of(&message);
         let trace = trace_of(&message).map(Arc::new);
         let message = if erases.is_some() { Arc::default() } else { without_trace(message) };
-        request::Request { key, message, is_tell, once, token, after, trace, erases }
+        request::Request {
+            key,
+            message,
+            is_tell,
+            once,
+            token,
+            after,
+            trace,
+            erases,
+            wants_position: false,
+        }
     }
 }
 
@@ -110,6 +122,13 @@ impl Serialize for Outcome {
             Self::Failed(why) => serializer.serialize_newtype_variant("Outcome", 2, "Failed", why),
             Self::Inconclusive(why) => {
                 serializer.serialize_newtype_variant("Outcome", 4, "Inconclusive", why)
+            }
+            Self::Positioned(answer, position) => {
+                let mut fields =
+                    serializer.serialize_tuple_variant("Outcome", 5, "Positioned", 2)?;
+                fields.serialize_field(answer)?;
+                fields.serialize_field(position)?;
+                fields.end()
             }
         }
     }

@@ -90,6 +90,40 @@ impl<A: Durable> Actors<A> {
     ///
     /// The feed has no gap and no repetition, on any node. It waits while the database is down. With
     /// `#[umbel::actor(durable, event = E)]`, the handle has the same as `events(from)`.
+    ///
+    /// [`with_position`](umbel_actors::methods::Call::with_position) returns a state together with the start of its feed:
+    ///
+    /// ```
+    /// use umbel::durable::{Durables, MemoryStore, Turn};
+    ///
+    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// struct Board(Vec<String>);
+    ///
+    /// #[umbel::actor(durable, event = String)]
+    /// impl Board {
+    ///     pub fn add(&mut self, card: String, turn: &mut Turn<Self>) {
+    ///         turn.record(&card);
+    ///         self.0.push(card);
+    ///     }
+    ///
+    ///     pub fn cards(&self) -> Vec<String> {
+    ///         self.0.clone()
+    ///     }
+    /// }
+    ///
+    /// # use umbel::tokio;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let durables = Durables::start(&umbel::System::new("app"), MemoryStore::new()).await?;
+    /// let board = durables.run::<Board>().await?.get("plans");
+    /// board.add("write".into()).await?;
+    /// let (cards, position) = board.cards().with_position().await?;
+    /// board.add("test".into()).await?;
+    /// assert_eq!(cards, ["write"]);
+    /// assert_eq!(board.events(position).recv().await?.unwrap().event, "test");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn events_of<E: DeserializeOwned + 'static>(
         &self,
         key: &str,

@@ -6,6 +6,7 @@
 //! **Invariant:** a reader takes an event only as the successor of its last one. So a lost hint can only delay it.
 
 mod announcer;
+mod end;
 mod mark;
 mod monitor;
 mod reader;
@@ -27,6 +28,7 @@ use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::rendezvous::place;
 
 pub(crate) use self::announcer::Announcer;
+pub(crate) use self::end::End;
 pub(crate) use self::reader::Untyped;
 pub(crate) use self::source::Source;
 use self::tail::Tail;

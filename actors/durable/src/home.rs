@@ -85,11 +85,13 @@ pub trait Cluster: HintTopics + 'static {
 
     /// Sends a request that may be repeated, as [`send`](Self::send) does. The wait also ends if the holder is replaced.
     ///
-    /// The error names the holder, if that may have got the request and is no longer in reach.
+    /// The error names the holder, if that may have got the request and is no longer in reach. A holder that
+    /// refuses `extensions` gets the request without them.
     fn send_repeatable(
         &self,
         kind: &'static str,
         request: Request,
+        extensions: Option<&'static str>,
         within: Duration,
     ) -> BoxFuture<'_, Result<Outcome, Holder>>;
 

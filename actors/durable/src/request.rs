@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use umbel_actors::{Reply, TraceContext};
+use umbel_actors::{Reply, TraceContext, live};
 
 use crate::DurableError;
 use crate::rows::{Mail, Which};
@@ -32,6 +32,8 @@ pub struct Request {
     pub trace: Option<Arc<TraceContext>>,
     /// The rows to delete. Such an ask has an empty message, and runs no turn.
     pub erases: Option<Scope>,
+    /// True for an ask that only reads, and whose caller also takes an [`Outcome::Positioned`].
+    pub wants_position: bool,
 }
 
 /// The named fields that a request from another node can have, as a JSON object. Unknown ones are ignored.
@@ -41,6 +43,7 @@ struct Extensions {
     traceparent: String,
     tracestate: String,
     command: Option<Command>,
+    wants_position: bool,
 }
 
 /// The work that a request asks for in place of a turn. An unknown one is refused.
@@ -101,6 +104,8 @@ pub enum Outcome {
     ///
     /// Release 0.1.1 cannot decode this, and so also takes the outcome for unknown.
     Inconclusive(String),
+    /// The answer as JSON, and its place among the actor's events. Only a request that wants a position gets this.
+    Positioned(Arc<str>, live::Position),
 }
 
 impl Request {
@@ -109,8 +114,9 @@ impl Request {
     /// # Errors
     /// Returns [`DurableError::Undecodable`] for an unknown command.
     pub fn extended(self, extensions: &str) -> Result<Self, DurableError> {
-        let Extensions { traceparent, tracestate, command } = serde_json::from_str(extensions)
-            .map_err(|why| DurableError::Undecodable(why.to_string()))?;
+        let Extensions { traceparent, tracestate, command, wants_position } =
+            serde_json::from_str(extensions)
+                .map_err(|why| DurableError::Undecodable(why.to_string()))?;
         let trace = traceparent.parse::<TraceContext>().and_then(|it| it.with_state(&tracestate));
         let erases = command.map(|it| match it {
             Command::Purge => Scope::Actor,
@@ -120,8 +126,14 @@ impl Request {
         Ok(Self {
             trace: self.trace.or(trace.ok().map(Arc::new)),
             erases: self.erases.or(erases),
+            wants_position,
             ..self
         })
+    }
+
+    /// Returns the extensions that go to another node. A holder may also answer the request without them.
+    pub(crate) fn extensions(&self) -> Option<&'static str> {
+        self.wants_position.then_some(r#"{"wants_position":true}"#)
     }
 
     /// Returns the row of a tell.

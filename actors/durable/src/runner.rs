@@ -19,6 +19,7 @@ use crate::durable::Durable;
 use crate::durable::state::{AnyState, change, decode_state};
 use crate::durable::turn::{Record, Setting, Turn};
 use crate::engine::{Change, Ending, Start};
+use crate::feeds::End;
 use crate::hot::Hot;
 use crate::json::{self, Decoded, Unknown};
 use crate::limits::reason;
@@ -27,6 +28,9 @@ use crate::variants;
 
 /// The share of the reading turns whose state is compared, which takes two encodings. It serves only a warning.
 const WATCH_ONE_IN: u64 = if cfg!(debug_assertions) { 1 } else { 256 };
+
+/// Maximum time for which a turn keeps its actor waiting to read its position.
+const POSITION_WITHIN: Duration = Duration::from_secs(1);
 
 /// A function that creates a turn.
 pub(crate) type Runner = fn(Arc<Setting>, Start) -> Attempt;
@@ -38,6 +42,27 @@ pub(crate) struct Attempt(BoxFuture<'static, Ending>);
 struct Timer<'a> {
     seconds: &'a Histogram,
     began: Instant,
+}
+
+/// Creates a turn that ends with its position, if its caller wants that and the store shows it in time.
+///
+/// The actor has no uncommitted turn and begins no other one, so its stored events are those of its state. The check
+/// of the stamp follows the turn, and rules out another holder and a restore.
+pub(crate) fn create(runner: Runner, setting: Arc<Setting>, start: Start) -> Attempt {
+    if !start.wants_position {
+        return runner(setting, start);
+    }
+    let key = start.key.clone();
+    let turn = runner(setting.clone(), start);
+    Attempt(Box::pin(async move {
+        let ending = turn.0.await;
+        let Some(answer) = ending.answer_of_read().cloned() else { return ending };
+        let within = POSITION_WITHIN.min(setting.options.turn_within / 2);
+        match timeout(within, End::read(&*setting.store, setting.kind, &key)).await {
+            Ok(Some(end)) => Ending::Positioned(answer, end.position),
+            _ => ending,
+        }
+    }))
 }
 
 /// Creates a turn of `A`.

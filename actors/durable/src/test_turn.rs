@@ -99,6 +99,7 @@ impl<A: Durable> TestTurn<A> {
             attempt: 1,
             due_at: None,
             reminder: None,
+            wants_position: false,
         };
         let mut turn = Turn::new(Arc::new(setting), start);
         // Reminders have whole milliseconds, and a test compares their times with this one.

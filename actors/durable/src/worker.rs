@@ -29,7 +29,7 @@ use crate::inbox::{Control, Inbox, Input};
 use crate::limits::millis;
 use crate::options::{Failover, Options};
 use crate::releases::{Releases, RunningTurn};
-use crate::runner::Runner;
+use crate::runner::{self, Runner};
 use crate::shared::Shared;
 use crate::store::{Stored, shard_of, shards};
 
@@ -230,7 +230,7 @@ impl Worker {
         if leases.iter().flatten().any(|it| it.is_lost()) {
             return self.engine.lapsed(shard_of(&key));
         }
-        let run = |start| (self.parts.runner)(self.setting.clone(), start);
+        let run = |start| runner::create(self.parts.runner, self.setting.clone(), start);
         // A crash before the commit has the same effect, and shows a handler that cannot bear it.
         let repeats =
             start.is_mail && !is_pure && self.setting.system.buggify("durable.turn.twice");

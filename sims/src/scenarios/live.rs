@@ -79,6 +79,7 @@ async fn work(host: &Host, node: &Node, story: Story) {
     tokio::join!(
         site.write_and_compare(),
         join_all((0..readers::OF_EVENTS).map(|reader| site.read_events(reader))),
+        site.load_and_follow(),
         site.watch_all(),
         site.read_streams(),
         site.attend(),

@@ -102,6 +102,7 @@ fn a_full_holder_is_encoded_as_later_and_other_outcomes_as_they_are() {
         Outcome::Later("the actor moves".into()),
         Outcome::Failed(DurableError::Unknown("no answer".into())),
         Outcome::Inconclusive("the bank is silent".into()),
+        Outcome::Positioned("7".into(), "1.1f.0.7fbd4a0".into()),
     ] {
         assert_eq!(sent(&outcome).unmarked(), outcome);
     }

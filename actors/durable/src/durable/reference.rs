@@ -10,7 +10,7 @@ use futures_util::stream::BoxStream;
 use serde::de::DeserializeOwned;
 use umbel_actors::__private::methods::{Asking, EntityPath, Route};
 use umbel_actors::System;
-use umbel_actors::live::{Feed, FeedError, Recorded, Start};
+use umbel_actors::live::{Feed, FeedError, Position, Recorded, Start};
 use umbel_actors::methods::{Call, Error, Invocation, Method, Target};
 
 use super::answer::Answerer;
@@ -78,15 +78,40 @@ impl Reference {
         Encoded { message, answerer: Answerer { deliver, is_pure_read } }: Encoded,
         within: Option<Duration>,
     ) -> BoxFuture<'a, Result<(), Error>> {
-        let draft = Draft { key: &self.key, id, message, is_tell: deliver.is_none(), is_pure_read };
+        let draft = Draft {
+            key: &self.key,
+            id,
+            message,
+            is_tell: deliver.is_none(),
+            is_pure_read,
+            position: None,
+        };
         Box::pin(async move {
-            let client = self.client.as_ref().ok_or_else(|| {
-                DurableError::Invalid(format!(
-                    "a turn cannot wait for {self}: pass the call to `turn.send`"
-                ))
-            })?;
-            let answer = client.call(draft, within.unwrap_or(self.within)).await?;
+            let answer = self.client()?.call(draft, within.unwrap_or(self.within)).await?;
             Ok(deliver.map_or(Ok(()), |deliver| deliver(&answer))?)
+        })
+    }
+
+    fn request_with_position(
+        &self,
+        Encoded { message, answerer: Answerer { deliver, .. } }: Encoded,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Position, Error>> {
+        Box::pin(async move {
+            let (answer, position) =
+                self.client()?.ask_with_position(&self.key, message, within).await?;
+            if let Some(deliver) = deliver {
+                deliver(&answer)?;
+            }
+            Ok(position)
+        })
+    }
+
+    fn client(&self) -> Result<&Client, DurableError> {
+        self.client.as_ref().ok_or_else(|| {
+            DurableError::Invalid(format!(
+                "a turn cannot wait for {self}: pass the call to `turn.send`"
+            ))
         })
     }
 }
@@ -109,6 +134,14 @@ impl<A: DurableInterface> Route<Invocation<A>> for Reference {
         within: Option<Duration>,
     ) -> BoxFuture<'a, Result<(), Error>> {
         self.request(Some(id), Encoded::new(call), within)
+    }
+
+    fn ask_with_position(
+        &self,
+        call: Invocation<A>,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<Position, Error>> {
+        self.request_with_position(Encoded::new(call), within)
     }
 
     fn deadline(&self) -> Duration {

@@ -257,6 +257,10 @@ impl Job {
         matches!(self, Self::Request(asked) if asked.request.is_tell)
     }
 
+    pub(super) fn wants_position(&self) -> bool {
+        matches!(self, Self::Request(asked) if asked.request.wants_position)
+    }
+
     pub(super) fn cause(&self) -> Cause<'_> {
         match self {
             Self::Request(asked) => Cause::Request(&asked.request),

@@ -130,18 +130,18 @@ impl Done {
     }
 
     pub(super) fn writes(&self) -> bool {
-        let Effects { mail, forgotten, events, topics: _ } = &self.effects;
         !(matches!((&self.change, &self.job), (Change::None, Job::Request(_)))
             && self.receipt.is_none()
-            && mail.is_empty()
-            && forgotten.is_empty()
-            && events.is_empty())
+            && self.effects.is_empty())
     }
 
     /// Returns about the memory that the turn's values take.
     pub(super) fn bytes(&self) -> usize {
         let state = if let Change::Set(state) = &self.change { state.json.len() } else { 0 };
-        let answer = if let Outcome::Answered(answer) = &self.outcome { answer.len() } else { 0 };
+        let answer = match &self.outcome {
+            Outcome::Answered(answer) | Outcome::Positioned(answer, _) => answer.len(),
+            _ => 0,
+        };
         let mail = self.effects.mail.iter().map(|it| it.mail.message.len() + it.mail.key.len());
         let events = self.effects.events.iter().chain(self.effects.forgotten.iter().flatten());
         state + answer + mail.chain(events.map(|it| it.len())).map(|it| it + 100).sum::<usize>()

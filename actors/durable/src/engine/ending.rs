@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use umbel_actors::live;
+
 use super::actor::Job;
 use super::batch::Done;
 use super::{Engine, Note};
@@ -28,6 +30,8 @@ pub(crate) enum Ending {
         why: String,
         has_read_id: bool,
     },
+    /// The turn of an ask has no effect, and its answer has a place among the actor's events.
+    Positioned(Arc<str>, live::Position),
     Failed(DurableError),
     /// The turn of mail is undone, and runs again after this time.
     Postponed(Duration),
@@ -53,7 +57,25 @@ pub(crate) struct Effects {
     pub(crate) topics: BTreeMap<&'static str, Duration>,
 }
 
+impl Ending {
+    /// Returns the answer, if the turn has one and has no effect.
+    pub(crate) fn answer_of_read(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Done { answer, change: Change::None, effects, .. } if effects.is_empty() => {
+                Some(answer)
+            }
+            Self::Refused { answer, .. } => Some(answer),
+            _ => None,
+        }
+    }
+}
+
 impl Effects {
+    pub(super) fn is_empty(&self) -> bool {
+        let Self { mail, forgotten, events, topics: _ } = self;
+        mail.is_empty() && forgotten.is_empty() && events.is_empty()
+    }
+
     pub(super) fn forgets(&self, mail: &Mail) -> bool {
         mail.name.is_some() && self.forgotten.iter().any(|it| it.is_none() || *it == mail.name)
     }
@@ -104,6 +126,9 @@ impl Engine {
             (Ending::Refused { answer, has_read_id, .. }, Job::Request(_)) => {
                 done.uses_id = has_read_id;
                 done.answer(answer);
+            }
+            (Ending::Positioned(answer, position), _) => {
+                done.outcome = Outcome::Positioned(answer, position);
             }
             (Ending::Failed(why), Job::Request(_)) => {
                 // An error can show the state, so it waits for the store as the answer of a read does.

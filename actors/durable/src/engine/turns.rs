@@ -77,6 +77,8 @@ pub(crate) struct Start {
     pub(crate) due_at: Option<i64>,
     /// The name of the mail, if it is a reminder.
     pub(crate) reminder: Option<Arc<str>>,
+    /// True if the caller wants the position of the answer. All earlier turns of the actor are then committed.
+    pub(crate) wants_position: bool,
 }
 
 impl Start {
@@ -213,6 +215,7 @@ impl Engine {
             attempt: mail.map_or(1, |it| it.attempts.saturating_add(1)),
             due_at: mail.map(Mail::due_at),
             reminder: mail.and_then(|it| it.name.clone()),
+            wants_position: job.wants_position(),
         };
         self.observe(Step::Began {
             turn,
@@ -294,6 +297,8 @@ impl Engine {
 /// Returns whether an actor can begin a turn.
 fn is_free(actor: &Actor, runs_ahead: bool) -> bool {
     let state_bytes = actor.state.iter().flatten().map(|it| it.json.len()).sum::<usize>();
+    // A turn takes its position from the store. Mail waits too, or the actor might always have an uncommitted turn.
+    let runs_ahead = runs_ahead && !actor.asks.front().is_some_and(Job::wants_position);
     actor.running.is_none()
         && actor.uncommitted * state_bytes < ACTOR_PENDING_BYTES_MAX
         && (runs_ahead || actor.uncommitted == 0)

@@ -25,7 +25,7 @@ const SCAN_MAX: usize = 64;
 /// The cursor of a shard that is not scanned. A store may convert it to a signed number, and add the limit.
 const SKIPPED: u64 = 1 << 62;
 
-const OTHER_STORE: &str = "the nodes that run this kind have another database";
+pub(super) const OTHER_STORE: &str = "the nodes that run this kind have another database";
 
 /// The sets of shards have one bit for each.
 struct Monitor {

@@ -149,7 +149,7 @@ pub(super) async fn counted<T>(
 }
 
 /// Reads a page together with the event of its mark, which proves that the page follows it.
-async fn page(
+pub(super) async fn page(
     store: &dyn Store,
     kind: &'static str,
     key: Arc<str>,

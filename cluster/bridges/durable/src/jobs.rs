@@ -42,11 +42,15 @@ impl Jobs for Turns {
 pub(crate) async fn ask(
     holder: MovingHolder,
     request: &Request,
+    extensions: Option<&str>,
     within: Duration,
 ) -> Result<Outcome, AskError> {
     let mut bytes = Vec::new();
-    codec::encode(&(request.after, request), &mut bytes, usize::MAX)
-        .map_err(|why| AskError::Unencodable(why.to_string()))?;
+    let encoded = match extensions {
+        Some(it) => codec::encode(&(request.after, request, it), &mut bytes, usize::MAX),
+        None => codec::encode(&(request.after, request), &mut bytes, usize::MAX),
+    };
+    encoded.map_err(|why| AskError::Unencodable(why.to_string()))?;
     codec::decode(&holder.ask(bytes, within).await?, Limits::default())
         .map_err(|why| AskError::Undecodable(why.to_string()))
 }

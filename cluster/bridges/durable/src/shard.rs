@@ -25,7 +25,7 @@ pub(crate) enum ToShard {
     #[message(since = "ordered asks")]
     RequestAfter(i64, Request, Duration, Reply<Outcome>),
     /// Either request, with its extensions. Release 0.1.1 refuses this variant, and a shard can move to such a node
-    /// while a request waits. So only a release that does not link with 0.1.1 may send it.
+    /// while a request waits. So only a read sends it, and follows a refusal with the plain request.
     #[message(since = "0.1.2")]
     Extended(Option<i64>, Request, String, Duration, Reply<Outcome>),
 }

@@ -98,5 +98,6 @@ impl Printer {
 
 async fn calls(plain: PlainRef, order: OrderRef) {
     let _ = plain.get().once("id"); //~ only an actor with `#[umbel::actor(durable)]` has `once`
+    let _ = plain.get().with_position(); //~ is no durable actor
     order.get().after(Duration::ZERO); //~ set a reminder by `turn.remind`
 }

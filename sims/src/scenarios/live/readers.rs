@@ -63,6 +63,41 @@ impl Site {
         }
     }
 
+    /// Loads the state of one room after the other, and checks that the events after its position go on from it.
+    pub(super) async fn load_and_follow(&self) {
+        let chance = &mut self.chance(500);
+        loop {
+            sleep(PAUSE).await;
+            let room = self.room(chance.below(ROOMS));
+            let Ok((mut last, position)) = room.last().with_position().await else { continue };
+            // The world takes the position of an empty room for the number of an event, and a restore uses numbers again.
+            if last == 0 && self.story == Story::Restores {
+                continue;
+            }
+            self.stall(chance, 10).await;
+            let mut feed = room.events(position);
+            // A quiet room has no further line.
+            while let Ok(Some(item)) = timeout(5 * PAUSE, feed.next()).await {
+                let line = match item {
+                    Ok(line) => line.event,
+                    Err(FeedError::Interrupted(_)) => break,
+                    Err(why) => {
+                        self.check_end(&why);
+                        break;
+                    }
+                };
+                // The position of a room without events has no event by which to notice a purge.
+                if line.previous != last && self.story != Story::Purges {
+                    self.report(FEEDS_RESUME, format_args!("{line:?} follows the state {last}"));
+                }
+                last = line.id;
+                if chance.one_in(2) {
+                    break;
+                }
+            }
+        }
+    }
+
     fn check_end(&self, why: &FeedError) {
         match (why, self.story) {
             (FeedError::Restored, Story::Restores)

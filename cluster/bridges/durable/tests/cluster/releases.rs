@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use umbel::durable::store::{SHARDS, shard_of};
 use umbel::durable::{DurableError, Which};
+use umbel::live::Start;
 use umbel::ownership::entities::{AsyncEntity, EntityError};
 use umbel::ownership::{EntityContext, EntityOptions};
 use umbel::{ActorResult, Message, Reply};
@@ -23,6 +24,10 @@ struct Visits(u64);
 impl Visits {
     pub fn add(&mut self) -> u64 {
         self.0 += 1;
+        self.0
+    }
+
+    pub fn count(&self) -> u64 {
         self.0
     }
 }
@@ -63,6 +68,50 @@ impl AsyncEntity for OtherShard {
         }
         Ok(())
     }
+}
+
+/// A holder that lacks extensions, as release 0.1.1 does.
+struct EarlierShard;
+
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote, name = "umbel.Durable")]
+enum ToEarlierShard {
+    Request(Request, Duration, Reply<Outcome>),
+    Hint,
+    #[message(since = "ordered asks")]
+    RequestAfter(i64, Request, Duration, Reply<Outcome>),
+}
+
+impl AsyncEntity for EarlierShard {
+    type Key = u16;
+    type Message = ToEarlierShard;
+    type Resources = ();
+
+    async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
+        Ok(Self)
+    }
+
+    async fn handle(
+        &mut self,
+        message: ToEarlierShard,
+        _: &mut EntityContext<'_, Self>,
+    ) -> ActorResult {
+        if let ToEarlierShard::Request(.., reply) = message {
+            reply.send(Outcome::Answered(r#"{"Ok":7}"#.into()));
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn if_the_holder_refuses_extensions_the_caller_reads_the_position_itself() {
+    let cluster = Cluster::new();
+    let members = join_all(["a", "b", "c"].map(|name| cluster.member(name))).await;
+    let options = EntityOptions::with_resources(()).shards(64);
+    members[1].owned.entities_with::<EarlierShard>("durable/Visits", options).await.unwrap();
+    let visits = members[0].durables.actors::<Visits>();
+    let end = visits.events_of::<u64>("ada", Start::Latest(0)).started().await.unwrap();
+    assert_eq!(visits.get("ada").count().with_position().await, Ok((7, end)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,7 +17,7 @@ use super::site::{Faulty, LONG, Lines, Room, Site, error, expect};
 const SETTLE: Duration = Duration::from_secs(10);
 
 /// Returns a site, and the stores of its holder and its reader.
-async fn start_with(layout: Layout, options: Options) -> (Site, [Faulty; 2]) {
+pub(super) async fn start_with(layout: Layout, options: Options) -> (Site, [Faulty; 2]) {
     let holder = Faulty::default();
     let faults = if layout == Alone { holder.1.clone() } else { Default::default() };
     let stores = [holder.clone(), Faulty(holder.0, faults)];
@@ -36,7 +36,7 @@ async fn start(layout: Layout) -> (Site, [Faulty; 2], Lines) {
 }
 
 /// Returns keys in the shard of `room`.
-fn neighbours() -> impl Iterator<Item = String> {
+pub(super) fn neighbours() -> impl Iterator<Item = String> {
     (0..u32::MAX).map(|it| it.to_string()).filter(|it| shard_of(it) == shard_of("room"))
 }
 

@@ -45,6 +45,12 @@ impl Room {
         }
     }
 
+    /// Records the line whose number is the count.
+    pub fn add_line(&mut self, turn: &mut Turn<Self>) {
+        turn.record(&Line(self.0, String::new()));
+        self.0 += 1;
+    }
+
     pub fn say_much(&mut self, number: u32, bytes: usize, turn: &mut Turn<Self>) {
         turn.record(&Line(number, "ü".repeat(bytes / 2)));
     }
@@ -55,6 +61,10 @@ impl Room {
 
     pub fn count(&self) -> u32 {
         self.0
+    }
+
+    pub fn count_from(&self, least: u32) -> Result<u32, String> {
+        if self.0 < least { Err("too few".into()) } else { Ok(self.0) }
     }
 }
 
@@ -176,6 +186,7 @@ pub(super) struct Faults {
     running: AtomicUsize,
     pub(super) most_at_once: AtomicUsize,
     pub(super) fails_key_reads: AtomicBool,
+    pub(super) delays_commits: AtomicBool,
     /// Commits take effect, and have an unknown outcome.
     pub(super) loses_outcomes: AtomicBool,
 }
@@ -198,6 +209,9 @@ impl Store for Faulty {
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
         Box::pin(async move {
+            if self.1.delays_commits.load(SeqCst) {
+                sleep(Duration::from_millis(5)).await;
+            }
             let outcome = self.0.commit(commit).await;
             if self.1.loses_outcomes.load(SeqCst) {
                 Err(StoreError::Unknown("lost".into()))

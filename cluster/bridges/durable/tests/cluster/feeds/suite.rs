@@ -9,6 +9,7 @@ use umbel::live::Start::{Latest, Oldest};
 use umbel::live::{FeedError, Position};
 use umbel_testkit::postgres::Server;
 
+use super::positions;
 use super::site::{LONG, Layout, Room, Site, error, expect};
 
 #[tokio::test(start_paused = true)]
@@ -41,6 +42,7 @@ async fn conform(layout: Layout, store: impl Store + Clone) {
     each_start_gives_history_and_then_new_events(rooms).await;
     a_feed_without_history_has_a_position(rooms).await;
     readers_that_join_during_writes_get_each_event_once(rooms).await;
+    positions::conform(rooms).await;
     large_events_arrive(rooms).await;
     false_positions_and_types_are_reported(rooms).await;
     a_purge_is_reported(rooms).await;
