@@ -50,6 +50,12 @@ impl Position {
         &self.text
     }
 
+    /// Returns a client's id without its provenance, unless it has entries of further feeds.
+    pub(super) fn as_plain(&self) -> Option<Self> {
+        let Provenance::Client { further, .. } = self.provenance.as_deref()? else { return None };
+        further.is_empty().then(|| self.with(None))
+    }
+
     pub(super) fn with(&self, provenance: Option<Arc<Provenance>>) -> Self {
         Self { text: self.text.clone(), provenance }
     }

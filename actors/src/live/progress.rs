@@ -101,12 +101,15 @@ impl Progress {
     }
 
     /// Returns the polled feed's own part of a start that may have come from a client's id.
+    ///
+    /// A plain position, such as that of a loaded state, counts for each feed of its actor. `is_own` recognizes those.
     #[must_use]
-    pub fn resume(start: Start) -> Start {
+    pub fn resume(start: Start, is_own: impl FnOnce(&Position) -> bool) -> Start {
         let (Start::After(id), Some(otherwise)) = (&start, fallback_of(&start)) else {
             return start;
         };
         let own = entry_of(id, report(|progress| progress.label).flatten());
+        let own = own.or_else(|| id.as_plain().filter(is_own));
         report(|progress| {
             progress.client_id = Some(id.clone());
             if let (Some(own), Some(feed)) = (&own, &progress.polled) {

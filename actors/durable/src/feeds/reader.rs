@@ -73,8 +73,7 @@ impl Feeds {
         let key = guard.tail.subject.key().clone();
         let anchor = guard.tail.anchor(matches!(begin, Some(Begin::Latest(_))));
         let (first, probe) = (anchor.clone(), self.source.store.feed_probe());
-        let entries = future::ready(())
-            .map(move |()| Reader::entries(guard, first, &Progress::resume(from), probe));
+        let entries = future::ready(()).map(move |()| Reader::entries(guard, first, from, probe));
         let started = move || {
             let key = key.clone();
             let position = move |end: Option<Mark>| Some(begin?.at_end(end?)?.position(kind, &key));
@@ -154,11 +153,12 @@ impl Reader {
     fn entries(
         guard: TailGuard,
         anchor: Anchor,
-        start: &Start,
+        start: Start,
         probe: Option<Arc<dyn FeedProbe>>,
     ) -> BoxStream<'static, Result<Entry, FeedError>> {
         let (kind, key) = (guard.tail.kind, guard.tail.subject.key().clone());
-        let begin = match Begin::of(start, kind, &key) {
+        let start = Progress::resume(start, |it| Mark::parse(it, kind, &key).is_some());
+        let begin = match Begin::of(&start, kind, &key) {
             Ok(begin) => begin,
             Err(why) => return Untyped::failed(why).entries,
         };

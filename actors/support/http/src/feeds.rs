@@ -118,8 +118,14 @@ impl Feeds {
         if self.has_begun {
             return Some(BEGUN.into());
         }
-        let further = self.sources.iter().filter_map(|it| it.progress.label.zip(it.sent.as_ref()));
-        format_id(self.sources[0].sent.as_ref(), further)
+        format_id(self.sources[0].sent.as_ref(), self.sources.iter().filter_map(Source::entry))
+    }
+
+    /// Returns whether a new request would go on where this response is.
+    fn can_resume(&self) -> bool {
+        self.sources[0].sent.is_some()
+            && !self.has_begun
+            && !self.sources.iter().any(Source::is_lost)
     }
 
     fn poll_source(&mut self, index: usize, context: &mut Context<'_>) -> Poll<Option<Event>> {
@@ -132,7 +138,8 @@ impl Feeds {
         }
         let source = &mut self.sources[index];
         let (name, has_feed) = (source.name, source.progress.has_feed());
-        let history = take(&mut source.progress.history);
+        // A further feed may begin at a fixed start, so a new request would not get past its history.
+        let history = if index == 0 { take(&mut source.progress.history) } else { 0 };
         self.history += history;
         let event = match source.step(polled) {
             None => return Poll::Pending,
@@ -166,8 +173,8 @@ impl Feeds {
         }
         // Only an event with an id may be the last, because the client would otherwise never advance.
         self.is_full = event.id.is_some()
-            && !self.has_begun
-            && (self.history >= HISTORY_MAX || self.history_bytes >= HISTORY_BYTES_MAX);
+            && (self.history >= HISTORY_MAX || self.history_bytes >= HISTORY_BYTES_MAX)
+            && self.can_resume();
         Poll::Ready(Some(event))
     }
 
@@ -192,12 +199,14 @@ impl Feeds {
         Poll::Ready(Some(Event { retry: None, ..event }))
     }
 
-    /// Returns the last event of a response that is cut off, unless its client can simply resume.
+    /// Returns the last event of a response that is cut off, if its client could take a part for the whole.
     fn interruption(&self) -> Option<Event> {
-        let can_resume = self.sources[0].sent.is_some()
-            && !self.has_begun
-            && !self.signals.is_answer.load(Ordering::Relaxed);
-        (!can_resume).then(|| Event::new("unavailable", Value::Null))
+        let is_partial = self.sources[0].has_sent_item && !self.can_resume();
+        (self.is_answer() || is_partial).then(|| Event::new("unavailable", Value::Null))
+    }
+
+    fn is_answer(&self) -> bool {
+        self.signals.is_answer.load(Ordering::Relaxed)
     }
 
     fn reset(&mut self, reason: &str) -> Poll<Option<Event>> {
@@ -205,8 +214,8 @@ impl Feeds {
     }
 
     fn expire(&mut self) -> Poll<Option<Event>> {
-        let last =
-            self.interruption().unwrap_or_else(|| Event::new("start", Value::Null).at(self.id()));
+        let name = if self.is_answer() { "unavailable" } else { "start" };
+        let last = Event::new(name, Value::Null).at(self.id());
         let sources = take(&mut self.sources);
         tokio::spawn(sleep(RECONNECTION).map(move |()| drop(sources)));
         Poll::Ready(Some(last.retry(Retry::Now)))

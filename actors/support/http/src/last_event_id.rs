@@ -84,9 +84,9 @@ pub(crate) fn label(name: &str, namesakes: usize) -> u32 {
 }
 
 /// Returns the id with these positions, unless there is none.
-pub(crate) fn format_id<'a>(
+pub(crate) fn format_id(
     main: Option<&Position>,
-    further: impl Iterator<Item = (u32, &'a Position)>,
+    further: impl Iterator<Item = (u32, Position)>,
 ) -> Option<Position> {
     let mut entries = String::new();
     for (label, position) in further {

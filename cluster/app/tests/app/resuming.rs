@@ -140,7 +140,7 @@ async fn a_filtered_feed_that_has_sent_nothing_resumes_after_the_events_that_it_
 #[tokio::test]
 async fn the_id_does_not_pass_an_event_on_which_an_adapter_still_works() {
     let (site, mut page) = (Site::start(Router::new()).await, Page::default());
-    site.say("board", 1..=3).await;
+    site.say("board", [1]).await;
     let stall_at_2 = async |it: Result<Recorded<u32>, FeedError>| {
         if it.as_ref().is_ok_and(|it| it.event == 2) {
             pending::<()>().await;
@@ -151,6 +151,7 @@ async fn the_id_does_not_pass_an_event_on_which_an_adapter_still_works() {
     let stalled = |last: &LastEventId| site.events("board", last, 50).map(stall_at_2).buffered(8);
     page.connect(|last| sse(stalled(last)).and("other", other(last))).await;
     assert_eq!(page.take(1).await, ["message 1"]);
+    site.say("board", [2, 3]).await;
     for line in [7, 8] {
         site.say("other", [line]).await;
         assert_eq!(page.take(1).await, [format!("other {line}")]);
@@ -207,17 +208,37 @@ async fn a_feed_that_has_not_begun_keeps_its_position_in_the_id() {
 }
 
 #[tokio::test]
-async fn a_plain_position_resumes_the_main_feed_and_a_further_one_begins_as_for_a_new_client() {
+async fn a_plain_position_resumes_the_feeds_of_its_actor_and_others_begin_as_for_a_new_client() {
     let (site, mut page) = (Site::start(Router::new()).await, Page::default());
     site.say("board", [1, 2]).await;
     site.say("inbox", [11, 12]).await;
     let first = site.app.get::<Room>("board").events(Start::Oldest).recv().await.unwrap().unwrap();
     page.id = first.position.to_string();
     let respond = |last: &LastEventId| {
-        sse(site.events("board", last, 50)).and("inbox", site.events("inbox", last, 1))
+        sse(site.events("board", last, 50))
+            .and("inbox", site.events("inbox", last, 1))
+            .and("copy", site.events("board", last, 0))
     };
     page.connect(respond).await;
-    assert_eq!(page.take(2).await, ["inbox 12", "message 2"]);
+    assert_eq!(page.take(3).await, ["copy 2", "inbox 12", "message 2"]);
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_long_history_does_not_end_a_response_that_would_only_begin_again() {
+    let (site, mut page) = (Site::start(Router::new()).await, Page::default());
+    for _ in 0..101 {
+        site.say("log", 0..100).await;
+    }
+    site.say("inbox", [11]).await;
+    let log = || site.app.get::<Room>("log").events(Start::Oldest);
+    page.connect(|last| sse(site.events("inbox", last, 1)).and("log", log())).await;
+    page.take(10_101).await;
+    page.id.clear();
+    let without_positions =
+        |last: &LastEventId| site.events("inbox", last, 1).map_ok(|it| it.event);
+    page.connect(|last| sse(log()).and("inbox", without_positions(last))).await;
+    page.take(10_101).await;
     site.stop().await;
 }
 
@@ -231,7 +252,7 @@ async fn ids_of_format_1_keep_their_form() {
     };
     page.connect(respond).await;
     assert_eq!([page.next().await, page.next().await], ["start null", "start null"]);
-    assert_eq!(page.id, format!("{board},LABEL:{inbox}"));
+    assert_eq!(page.id, format!("{board},9b26b75b:{inbox}"));
     site.stop().await;
 }
 

@@ -25,10 +25,11 @@ pub struct SseResponse(Feeds);
 ///
 /// Each item is one message with JSON. A [`Recorded`](umbel_actors::live::Recorded) item has an id,
 /// from which [`LastEventId`](crate::LastEventId) resumes all feeds of events, also through a filter.
-/// The feeds are dropped when the connection closes.
+/// The id also moves past the events that an adapter has dropped. So an adapter that collects events
+/// for a later item must keep their `Recorded` until then. The feeds are dropped when the connection closes.
 ///
 /// A reload and a shutdown only end the response to a GET, so that the browser reconnects. So do an
-/// interrupted feed, and 10,000 stored events or 16 MiB of them, if the client has a position. Other
+/// interrupted feed, and 10,000 stored events or 16 MiB of them, unless the client has items without a position. Other
 /// causes have a named event:
 ///
 /// | event | meaning | the browser reconnects |
@@ -53,6 +54,7 @@ impl SseResponse {
     /// Adds a feed whose events have a name. The feeds take turns.
     ///
     /// A feed of events resumes if it begins at a clone of the [`LastEventId`](crate::LastEventId).
+    /// With any other start, it begins there again for each connection.
     ///
     /// The response outlasts this feed's completion. If this feed or the main one fails or is
     /// unavailable, the others go on for 30 s, and then the response ends.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use tokio::time::Instant;
+use umbel_actors::__private::feeds::false_position;
 use umbel_actors::live::{FeedError, Position, Progress};
 
 use super::KEEP_ALIVE;
@@ -21,7 +22,7 @@ pub(super) struct Source {
     pub(super) progress: Progress,
     /// `None` after the end.
     events: Option<BoxStream<'static, Result<Event, FeedError>>>,
-    has_sent_item: bool,
+    pub(super) has_sent_item: bool,
     /// The time of the last [`Step::Passed`].
     passed_at: Option<Instant>,
 }
@@ -57,6 +58,19 @@ impl Source {
         self.progress.label.is_none() || self.progress.has_feed()
     }
 
+    /// Returns the label and the position of a further feed of events. It has a false one until it has begun,
+    /// so that no id of its response is a plain position.
+    pub(super) fn entry(&self) -> Option<(u32, Position)> {
+        let is_beginning = self.progress.has_feed() && self.events.is_some();
+        let position = self.sent.clone().or_else(|| is_beginning.then(false_position));
+        self.progress.label.zip(position)
+    }
+
+    /// Returns whether a client that returns gets `reset` because of this feed.
+    pub(super) fn is_lost(&self) -> bool {
+        self.sent == Some(false_position())
+    }
+
     pub(super) fn poll(
         &mut self,
         context: &mut Context<'_>,
@@ -79,7 +93,9 @@ impl Source {
         if let Some(FeedError::Undecodable { position, is_recent: false, .. }) = &why
             && self.is_in_id()
         {
-            self.deliver(position);
+            if !self.is_lost() {
+                self.deliver(position);
+            }
             // An adapter that stops at an error has not completed the feed.
             self.progress.error = Some(FeedError::Interrupted("an event was skipped".into()));
             return Some(Step::Skipped);

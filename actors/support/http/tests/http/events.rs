@@ -45,7 +45,7 @@ async fn each_end_of_a_feed_has_its_event_and_shows_no_detail() {
     let undecodable = |is_recent| FeedError::undecodable("7".into(), "secret".into(), is_recent);
     let failed = "event: failed\ndata: {\"feed\":\"message\"}".to_owned();
     for (why, wanted, wait, status) in [
-        (FeedError::Interrupted("secret".into()), UNAVAILABLE.to_owned(), 500..3000, 503),
+        (FeedError::Interrupted("secret".into()), String::new(), 500..3000, 503),
         (FeedError::InvalidPosition, reset("invalid"), 500..3000, 422),
         (FeedError::Expired, reset("expired"), 500..3000, 410),
         (FeedError::Restored, reset("restored"), 500..3000, 410),
@@ -98,7 +98,7 @@ async fn after_a_further_feed_has_failed_the_main_one_goes_on_for_a_while() {
     let wanted = "data: 1\n\nevent: failed\ndata: {\"feed\":\"other\"}\n\ndata: 2\n\n:\n\n:";
     assert_eq!(read(response).await.0, wanted);
     let response = sse(pending::<Number>()).and("other", iter([interrupted::<u32>()]));
-    assert_eq!(read(response).await.0, UNAVAILABLE);
+    assert_eq!(read(response).await.0, "");
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,6 +124,12 @@ async fn a_response_ends_after_much_history_but_not_after_many_live_events() {
         let (text, _) = read(sse(feed.chain(iter([interrupted()])))).await;
         assert_eq!(text.lines().next_back().unwrap(), format!("id: {wanted}"));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_without_positions_that_is_interrupted_after_an_item_says_so() {
+    let (text, _) = read(sse(iter([Number::Ok(1), interrupted()]))).await;
+    assert_eq!(text, format!("data: 1\n\n{UNAVAILABLE}"));
 }
 
 #[tokio::test(start_paused = true)]
