@@ -1,27 +1,24 @@
 // Chats in three windows, while browser.rs ends and starts the nodes. TEST_SCREENSHOTS names a directory for pictures.
 const assert = require("node:assert/strict");
-const { execSync } = require("node:child_process");
-const { once } = require("node:events");
 const axe = require("axe-core");
-const { chromium } = require("playwright-core");
+const { order, run } = require("./chromium.cjs");
 
 const SITE = "http://127.0.0.1:8080/";
 const ROOM = "tea/time?";
 const NAMES = ["Ada", "Bo", "<i>Cy</i>"];
 const said = new Map(NAMES.map((name) => [name, []]));
 
-async function order(action, node) {
-  console.log(`${action} ${node}`);
-  await once(process.stdin, "data");
+async function open(browser, name, width, height) {
+  return openWindow(await browser.newContext({ viewport: { width, height } }), name);
 }
 
-async function open(browser, name, width, height) {
-  const page = await browser.newPage({ viewport: { width, height } });
+async function openWindow(context, name) {
+  const page = await context.newPage();
   page.setDefaultTimeout(120_000);
   page.on("pageerror", assert.ifError);
   page.on("request", (it) => assert(it.url().startsWith(SITE), it.url()));
   page.on("response", (it) => {
-    if (it.request().resourceType() === "eventsource" && it.ok()) page.nodes.push(it.headers()["x-node"]);
+    if (it.request().method() === "GET" && it.url().includes("/rooms/") && it.ok()) page.nodes.push(it.headers()["x-node"]);
   });
   Object.assign(page, { name, nodes: [] });
   await page.goto(`${SITE}?room=${encodeURIComponent(ROOM)}`);
@@ -85,11 +82,11 @@ async function picture(page, name) {
   if (process.env.TEST_SCREENSHOTS) await page.screenshot({ path: `${process.env.TEST_SCREENSHOTS}/chat-${name}.png` });
 }
 
-// Answers the next request of a type with a proxy's error, after `before` has run.
-function failOnce(page, type, status, before = () => {}) {
+// Answers the next request of a method with a proxy's error, after `before` has run.
+function failOnce(page, method, status, before = () => {}) {
   const state = { hasFailed: false };
   const handler = async (route) => {
-    if (state.hasFailed || route.request().resourceType() !== type) return route.fallback();
+    if (state.hasFailed || route.request().method() !== method) return route.fallback();
     state.hasFailed = true;
     await before(route);
     await route.fulfill({ status, contentType: "text/html", body: "no server" });
@@ -115,12 +112,12 @@ async function main(browser) {
   await inspect(ada, "desktop");
   await inspect(bo, "phone");
 
-  // A stored line loses its answer, another is not stored, and two feeds make EventSource give up.
+  // A stored line loses its answer, another is not stored, and two feeds are not served.
   const failures = [
-    await failOnce(ada, "fetch", 502, (route) => route.fetch()),
-    await failOnce(bo, "fetch", 503),
-    await failOnce(ada, "eventsource", 502, () => picture(ada, "reconnecting")),
-    await failOnce(bo, "eventsource", 503),
+    await failOnce(ada, "POST", 502, (route) => route.fetch()),
+    await failOnce(bo, "POST", 503),
+    await failOnce(ada, "GET", 502, () => picture(ada, "reconnecting")),
+    await failOnce(bo, "GET", 503),
   ];
   const victim = ada.nodes.at(-1).slice(1);
   await chatDuring(pages, "the kill", () => order("kill", victim).then(() => order("start", victim)));
@@ -128,6 +125,8 @@ async function main(browser) {
     await chatDuring(pages, `the restart of n${node}`, () => order("stop", node).then(() => order("start", node)));
   }
   assert(failures.every((it) => it.hasFailed));
+  // `nodes` has the names that the proxy reports.
+  while ((await ada.locator("#node").textContent()) !== `Node ${ada.nodes.at(-1)}`) await ada.waitForTimeout(100);
   await picture(ada, "after-restarts");
 
   await enter(cy, "Other room", "coffee");
@@ -140,10 +139,20 @@ async function main(browser) {
   assert.deepEqual(await lines(bo), all.slice(-50));
   await bo.close();
   await agree([ada]);
+
+  // A logout in one window reaches the other windows of its browser, and no other browser.
+  const twin = await openWindow(ada.context(), "Di");
+  await enter(twin, "Your name", twin.name);
+  await ada.getByText("2 here").waitFor();
+  await ada.getByRole("button", { name: "Log out" }).click();
+  for (const page of [ada, twin]) await page.getByRole("textbox", { name: "Your name" }).waitFor();
+  await enter(cy, "Other room", ROOM);
+  await cy.locator("#lines .line").first().waitFor();
+  await cy.getByText("1 here").waitFor();
+  await twin.locator("#lines .line").first().waitFor();
+  await enter(twin, "Your name", twin.name);
+  await cy.getByText("2 here").waitFor();
   console.error(`${all.length} lines; ${pages.map((it) => `${it.name} read from ${it.nodes.join(" ")}`).join("; ")}`);
 }
 
-chromium.launch({ executablePath: process.env.TEST_CHROMIUM ?? execSync("command -v chromium").toString().trim() }).then(async (browser) => {
-  await main(browser).finally(() => browser.close());
-  process.exit();
-});
+run(main);

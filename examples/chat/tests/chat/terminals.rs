@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use reqwest::StatusCode;
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::process::Child;
@@ -74,5 +75,29 @@ async fn rooms_names_and_lines_beyond_their_bounds_are_refused() {
         let listen = http.get(format!("{rooms}/{room}?name={name}")).send().await.unwrap();
         assert_eq!([say, listen].map(|it| it.status().as_u16()), statuses, "{room}, {name}");
     }
+    assert!(app.shutdown(LONG).await.is_clean());
+}
+
+#[tokio::test]
+async fn a_logout_ends_the_responses_of_its_session_and_refuses_further_ones() {
+    let folder = tempfile::tempdir().unwrap();
+    let app = chat::chat().isolated(folder.path()).start().await.unwrap();
+    let address = app.http_addresses()[0].to_string();
+    let http = client().timeout(LONG).build().unwrap();
+    let listen = |session: &str| {
+        http.get(format!("http://{address}/rooms/tea?name=Ada&session={session}")).send()
+    };
+    let ada = listen("1").await.unwrap();
+    assert_eq!(ada.headers()["x-chat-node"], app.node().id().name.to_string());
+    let mut bo = Guest::new(&http, &[address.as_str()], 0, "tea?name=Bo&session=2");
+    timeout(LONG, bo.until(|it| it.names() == ["Ada", "Bo"])).await.unwrap();
+
+    let logout = http.delete(format!("http://{address}/sessions/1")).send().await.unwrap();
+    assert_eq!(logout.status(), StatusCode::OK);
+    // The end of `lasts` would have a second `retry`.
+    assert_eq!(ada.text().await.unwrap().matches("retry:").count(), 1);
+    assert_eq!(listen("1").await.unwrap().status(), StatusCode::UNAUTHORIZED);
+    timeout(LONG, bo.until(|it| it.names() == ["Bo"])).await.unwrap();
+    bo.disconnect();
     assert!(app.shutdown(LONG).await.is_clean());
 }
