@@ -128,7 +128,9 @@ impl Site {
 impl Drop for Site {
     fn drop(&mut self) {
         if thread::panicking() {
-            for log in ["n0.log", "n1.log", "n2.log", "haproxy.log", "wrk.log", "failed"] {
+            for log in
+                ["n0.log", "n1.log", "n2.log", "haproxy.log", "nginx.log", "wrk.log", "failed"]
+            {
                 let text = self.read(log);
                 for line in text.lines().skip(text.lines().count().saturating_sub(20)) {
                     println!("{log}: {line}");

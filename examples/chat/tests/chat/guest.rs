@@ -23,6 +23,8 @@ pub(crate) struct Guest {
     position: String,
     members: BTreeMap<MemberId, String>,
     pub(crate) lines: Vec<usize>,
+    /// The lines of a board's second feed.
+    pub(crate) inbox: Vec<usize>,
     pub(crate) connections: usize,
 }
 
@@ -39,6 +41,7 @@ impl Guest {
             position: String::new(),
             members: BTreeMap::new(),
             lines: Vec::new(),
+            inbox: Vec::new(),
             connections: 0,
         }
     }
@@ -61,6 +64,11 @@ impl Guest {
 
     pub(crate) fn has_position(&self) -> bool {
         !self.position.is_empty()
+    }
+
+    /// Returns the number of feeds for which the last id has a position.
+    pub(crate) fn positions(&self) -> usize {
+        self.position.split(',').filter(|it| !it.is_empty()).count()
     }
 
     pub(crate) fn names(&self) -> Vec<&str> {
@@ -113,11 +121,8 @@ impl Guest {
         }
         let Some(data) = field("data:") else { return };
         match field("event:") {
-            None => {
-                let line: Value = serde_json::from_str(data).unwrap();
-                let (number, _) = line["text"].as_str().unwrap().split_once(' ').unwrap();
-                self.lines.push(number.parse().unwrap());
-            }
+            None => self.lines.push(number_of(data)),
+            Some("inbox") => self.inbox.push(number_of(data)),
             Some("presence") => {
                 serde_json::from_str::<Change<String>>(data).unwrap().apply(&mut self.members)
             }
@@ -125,4 +130,10 @@ impl Guest {
             Some(_) => panic!("the feed has lost something: {event}"),
         }
     }
+}
+
+fn number_of(json: &str) -> usize {
+    let line: Value = serde_json::from_str(json).unwrap();
+    let (number, _) = line["text"].as_str().unwrap().split_once(' ').unwrap();
+    number.parse().unwrap()
 }

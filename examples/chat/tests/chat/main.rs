@@ -2,9 +2,11 @@
 
 #![cfg(target_os = "linux")]
 
+mod board;
 mod browser;
 mod crowd;
 mod guest;
+mod nginx;
 mod postgres;
 mod simulation;
 mod terminals;
