@@ -102,6 +102,8 @@ pub(crate) enum Note {
     Passed(Mail),
     /// Another transaction has locked a row of this actor.
     Locked(Arc<str>),
+    /// A call is refused, because the new state of its actor violates a unique index. `why` is the store's text.
+    NotUnique { key: Arc<str>, why: String },
     /// Mail starts again, although processes have ended during this number of its turns.
     Suspect { key: Arc<str>, turns: u8 },
     /// A state of this length is committed, which is a large part of the limit.

@@ -128,6 +128,9 @@ impl Reporter {
                     tracing::warn!(target: "umbel", kind, key = &*key, "a durable actor waits for a row that another transaction has locked");
                 }
             }
+            Note::NotUnique { key, why } => {
+                tracing::info!(target: "umbel", kind, key = &*key, why, "a call was refused, because its actor's state would violate a unique index");
+            }
             Note::Large { key, bytes } => {
                 self.large_states.increment(1);
                 let size = (key.clone(), bytes.ilog2());

@@ -212,7 +212,6 @@ pub enum StoreError {
         shard: u8,
     },
     /// The database refuses a value of the commit, for example because of a unique index.
-    // `DurableError::violated_index` reads this text.
     #[error("the database has rejected a value: {0}")]
     Rejected(String),
     /// Another transaction has locked rows of these keys. The commit can succeed without their turns.
@@ -223,6 +222,10 @@ pub enum StoreError {
         "the database has returned a malformed result ({0}): undo edits of its tables and functions, or upgrade Umbel"
     )]
     Malformed(String),
+    /// A state of the commit violates a unique index of the program. A store may return this instead of
+    /// [`Rejected`](Self::Rejected), so that a caller gets [`DurableError::NotUnique`](crate::DurableError::NotUnique).
+    #[error("the database has rejected a value: {0}")]
+    NotUnique(String),
 }
 
 fn done<'a, T: Send + 'a>(value: T) -> Stored<'a, T> {

@@ -102,6 +102,9 @@ fn call_error(why: Error<Failure>, context: &CallContext) -> CallError {
         Error::Durable(DurableError::Failed(_)) => {
             CallError::Failed(Failure::new(why.to_string()).transient())
         }
+        Error::Durable(DurableError::NotUnique) => {
+            CallError::Failed(Failure::new(why.to_string()).code("not_unique"))
+        }
         Error::Durable(DurableError::Invalid(_) | DurableError::IdReused) => {
             CallError::BadRequest { method: method.to_string(), why: why.to_string() }
         }

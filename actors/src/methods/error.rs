@@ -43,7 +43,6 @@ pub enum Error<E = Never> {
 #[non_exhaustive]
 pub enum DurableError {
     /// The handler has failed, panicked or missed its deadline, or one of its values cannot be stored.
-    /// [`violated_index`](Self::violated_index) recognizes a value that is not unique.
     #[error("the turn has failed and was undone: {0}")]
     Failed(String),
     /// The holder cannot decode the stored state. The state is unchanged.
@@ -64,6 +63,12 @@ pub enum DurableError {
     /// The request may have taken effect, or may still do so. Repeat it only under an id.
     #[error("{0}; whether the request has taken effect is unknown")]
     Unknown(String),
+    /// The new state violates a unique index, so the turn was undone. No answer is stored under the call's id.
+    ///
+    /// Only a holder with `refuse_duplicates` reports this, and any other one reports [`Failed`](Self::Failed).
+    /// The holder logs the database's text, which names the index.
+    #[error("a value is already in use; the request has not taken effect")]
+    NotUnique,
 }
 
 /// The error of a method that cannot fail. It has no value. Unlike `Infallible`, it has serde's traits.
@@ -89,16 +94,6 @@ impl<E> Error<E> {
             Self::Ask(why) => why.was_not_handled(),
             Self::Service(why) => why.was_not_handled,
             Self::Durable(why) => why.was_not_handled(),
-        }
-    }
-
-    /// Returns the name of the unique index that the turn of a durable actor has violated: see
-    /// [`DurableError::violated_index`].
-    #[must_use]
-    pub fn violated_index(&self) -> Option<&str> {
-        match self {
-            Self::Durable(why) => why.violated_index(),
-            _ => None,
         }
     }
 
@@ -154,24 +149,8 @@ impl DurableError {
                 ErrorClass::NotExecuted
             }
             Self::Unknown(_) => ErrorClass::Unknown,
+            Self::NotUnique => ErrorClass::Refused,
         }
-    }
-
-    /// Returns the name of the unique index that the turn has violated, if that is why it has [failed](Self::Failed).
-    ///
-    /// An index on the states, such as one on `(state->>'email')`, has the same name on SQLite and PostgreSQL. For
-    /// an index on plain columns, SQLite reports those instead, as in `person.email`.
-    #[must_use]
-    pub fn violated_index(&self) -> Option<&str> {
-        // SQLite names the index only in its message, and `Failed` has only a text, also between nodes.
-        // So this function reads the texts of the stores, and these never change.
-        let Self::Failed(why) = self else { return None };
-        let text = why.strip_prefix("the database has rejected a value: ")?;
-        if let Some(rest) = text.strip_prefix("duplicate key value violates unique constraint \"") {
-            return rest.split('"').next();
-        }
-        let subject = text.strip_prefix("UNIQUE constraint failed: ")?;
-        subject.strip_prefix("index '").map_or(Some(subject), |it| it.strip_suffix('\''))
     }
 
     /// Returns the error of a call that a purge has ended. Nodes compare its text, so that never changes.

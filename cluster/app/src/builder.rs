@@ -29,6 +29,8 @@ pub struct AppBuilder {
     /// The changes that the catalog lets pass.
     #[cfg(feature = "durable")]
     pub(crate) accepted: std::collections::BTreeSet<String>,
+    #[cfg(feature = "durable")]
+    pub(crate) refuses_duplicates: bool,
     #[cfg(feature = "ownership")]
     pub(crate) node: crate::node::NodePlan,
 }
@@ -46,6 +48,8 @@ impl App {
             runtime: Vec::new(),
             #[cfg(feature = "durable")]
             accepted: Default::default(),
+            #[cfg(feature = "durable")]
+            refuses_duplicates: false,
             #[cfg(feature = "ownership")]
             node: crate::node::NodePlan::default(),
         }
@@ -111,7 +115,11 @@ impl AppBuilder {
         let forced = take(&mut self.forced).into_iter().collect();
         let settings = Settings::new(self.own.name.clone(), place, self.config.take(), forced)?;
         #[cfg(feature = "durable")]
-        let settings = Settings { accepted: take(&mut self.accepted), ..settings };
+        let settings = Settings {
+            accepted: take(&mut self.accepted),
+            refuses_duplicates: self.refuses_duplicates,
+            ..settings
+        };
         Ok(settings)
     }
 }

@@ -47,6 +47,24 @@ impl AppBuilder {
         self.own.migrations.extend_from_slice(migrations);
         self
     }
+
+    /// Refuses a call whose new state violates a unique index on `umbel_state`, so that a route answers 409 and not 500.
+    ///
+    /// The caller gets [`NotUnique`](umbel_durable::DurableError::NotUnique). Upgrade all nodes from release 0.1.1
+    /// first. [`SqlStore::refuse_duplicates`](umbel_durable_sql::SqlStore::refuse_duplicates) has the details.
+    ///
+    /// ```
+    /// use umbel::App;
+    /// use umbel::database::Migration;
+    ///
+    /// let index = "CREATE UNIQUE INDEX user_email ON umbel_state ((state->>'email')) WHERE kind = 'User'";
+    /// let app = App::builder("shop").migrations(&[Migration::new(1, "emails", index)]).refuse_duplicates();
+    /// ```
+    #[cfg(feature = "durable")]
+    pub fn refuse_duplicates(mut self) -> Self {
+        self.refuses_duplicates = true;
+        self
+    }
 }
 
 impl Settings {
@@ -96,7 +114,7 @@ impl Data {
                     .map_err(AppError::start)?;
                 let locked = store.clone();
                 closing.finally(move || locked.unlock());
-                store
+                if settings.refuses_duplicates { store.refuse_duplicates() } else { store }
             };
             if is_absent {
                 database.close().await.map_err(AppError::start)?;

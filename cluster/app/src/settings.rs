@@ -27,6 +27,8 @@ pub(crate) struct Settings {
     /// The changes that the catalog lets pass.
     #[cfg(feature = "durable")]
     pub(crate) accepted: std::collections::BTreeSet<String>,
+    #[cfg(feature = "durable")]
+    pub(crate) refuses_duplicates: bool,
     /// The real database and deployment, if the application only registers its modules for `check_changes`.
     #[cfg(feature = "durable")]
     pub(crate) checked: Option<(umbel_database::Database, Deployment)>,
@@ -97,6 +99,8 @@ impl Settings {
             cluster,
             #[cfg(feature = "durable")]
             accepted: Default::default(),
+            #[cfg(feature = "durable")]
+            refuses_duplicates: false,
             #[cfg(feature = "durable")]
             checked: None,
         };

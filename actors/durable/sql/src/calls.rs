@@ -159,11 +159,11 @@ impl Store for SqlStore {
             Some(postgres) => Box::pin(async move {
                 let committed =
                     postgres.commit(self.pools(), commit, self.has_queues(), has_meta).await;
-                committed.inspect_err(|why| self.check_after(why))
+                committed.map_err(|why| self.commit_failure(why))
             }),
             None => Box::pin(async move {
                 let committed = sqlite::commit(self.target(), commit, has_meta).await;
-                let committed = committed.inspect_err(|why| self.check_after(why))?;
+                let committed = committed.map_err(|why| self.commit_failure(why))?;
                 if let Some(probe) = self.observer() {
                     probe.stored(commit.kind, &commit.events);
                 }

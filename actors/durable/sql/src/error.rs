@@ -47,9 +47,6 @@ const LOCKED: &str = "UM002";
 /// The state after a wait for a lock has timed out.
 const LOCK_TIMEOUT: &str = "55P03";
 
-/// The state after a unique index has refused a row.
-const UNIQUE_VIOLATION: &str = "23505";
-
 /// The beginnings of the states that can also follow a commit: a pooler's loss of its server, a shutdown,
 /// a failure of the system, an internal error, and `statement_completion_unknown`.
 const UNSURE: [&str; 5] = ["08", "57P", "58", "XX", "40003"];
@@ -77,17 +74,19 @@ pub(crate) fn of_postgres(why: &Error) -> StoreError {
             }
         }
         _ if is_in(&OF_THE_SERVER) => StoreError::Unavailable(text),
-        _ => match error.constraint().filter(|_| error.code() == UNIQUE_VIOLATION) {
-            Some(index) => StoreError::Rejected(unique_violation(index, &text)),
-            None => StoreError::Rejected(text),
-        },
+        _ => StoreError::Rejected(text),
     }
 }
 
-/// Returns a text that `DurableError::violated_index` can read, whatever the language of the server's own text.
-fn unique_violation(index: &str, own: &str) -> String {
-    let english = format!("duplicate key value violates unique constraint \"{index}\"");
-    if own == english { english } else { format!("{english}: {own}") }
+/// Does the same for a commit. That replaces the state of an existing key, so only an index of the program can
+/// find a duplicate among the states.
+pub(crate) fn of_postgres_commit(why: &Error) -> StoreError {
+    match why.as_database_error() {
+        Some(error) if error.is_unique_violation() && error.table() == Some("umbel_state") => {
+            StoreError::NotUnique(error.message().into())
+        }
+        _ => of_postgres(why),
+    }
 }
 
 pub(crate) fn is_lock_timeout(why: &Error) -> bool {
@@ -136,6 +135,16 @@ pub(crate) fn of_sqlite(why: OperationError) -> StoreError {
     }
 }
 
+/// Does the same for the statement that writes the states. SQLite's errors have no field for the table.
+pub(crate) fn of_sqlite_states(why: OperationError) -> StoreError {
+    match why {
+        OperationError::Failed(Error::Database(why)) if why.is_unique_violation() => {
+            StoreError::NotUnique(why.message().into())
+        }
+        why => of_sqlite(why),
+    }
+}
+
 /// Classifies an error without regard to its cause.
 pub(crate) fn of_operation(why: OperationError) -> StoreError {
     match why {
@@ -150,7 +159,7 @@ pub(crate) fn of_operation(why: OperationError) -> StoreError {
 /// Adapts an error to a call that is no commit, and so has no values that could be rejected.
 pub(crate) fn without_values(why: StoreError) -> StoreError {
     match why {
-        StoreError::Rejected(why) => StoreError::Unavailable(why),
+        StoreError::Rejected(why) | StoreError::NotUnique(why) => StoreError::Unavailable(why),
         why => why,
     }
 }

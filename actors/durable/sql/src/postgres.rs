@@ -203,16 +203,13 @@ impl Postgres {
         let rows = if has_queues {
             self.commit_in_parts(pools, commit, has_meta).await
         } else {
-            self.call(
-                pools,
-                Access::of(commit),
-                COMMIT,
-                arguments::of_commit(commit, Values::Escaped),
-            )
-            .await
+            let statement =
+                self.route.statement(COMMIT, arguments::of_commit(commit, Values::Escaped));
+            let rows = self.connections.send(pools, Access::of(commit), statement).await?;
+            rows.map_err(|why| error::of_postgres_commit(&why))
         };
         // Without shards, a rejected receipt is the only sign of a repetition. The first one has the answer.
-        if let (Err(StoreError::Rejected(_)), [], [it, ..]) =
+        if let (Err(StoreError::Rejected(_) | StoreError::NotUnique(_)), [], [it, ..]) =
             (&rows, &*commit.shards, &*commit.receipts)
         {
             self.call(
@@ -277,7 +274,7 @@ impl Postgres {
                     has_waited = true;
                     has_conflicted = true;
                 }
-                Err(why) => break error::of_postgres(&why),
+                Err(why) => break error::of_postgres_commit(&why),
             }
         };
         if matches!(why, StoreError::Locked(_)) {

@@ -83,7 +83,7 @@ pub(crate) async fn commit(
     let arguments = arguments::of_commit(commit, target.values);
     let pool = target.pool.clone();
     let written = Box::pin(async move { pool.transact(&script, arguments).await });
-    let Err(Failure { rows, why }) = drive(target, written).await? else {
+    let Err(Failure { rows, succeeded, why }) = drive(target, written).await? else {
         return Ok(Committed::Done);
     };
     // Only a check that fails returns a row.
@@ -91,8 +91,17 @@ pub(crate) async fn commit(
         Some((shard, 0)) => Err(StoreError::Fenced { shard }),
         // SQLite shows a transaction only after it has synced it, so a repetition need not write.
         Some(_) => Ok(Committed::Again),
+        None if statement(&parts, succeeded) == Some(sql::WRITE_STATES) => {
+            Err(error::of_sqlite_states(why))
+        }
         None => Err(error::of_sqlite(why)),
     }
+}
+
+/// Returns a statement of the used parts by its index. Each has one semicolon, at its end.
+fn statement(parts: &[(&'static str, bool)], index: usize) -> Option<&'static str> {
+    let used = parts.iter().filter_map(|&(sql, is_used)| is_used.then_some(sql));
+    used.flat_map(|sql| sql.split_inclusive(';')).nth(index)
 }
 
 /// Runs a transaction. In a cluster it gets a thread: a busy runtime would keep the permit to write, or the lock

@@ -1,6 +1,8 @@
 //! The handle to a database of durable actors.
 
 use std::fmt;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
@@ -88,6 +90,7 @@ struct Inner {
     /// The way in which SQLite gets values.
     values: Values,
     lock: Arc<Mutex<Option<(Lock, Deployment)>>>,
+    refuses_duplicates: AtomicBool,
 }
 
 impl SqlStore {
@@ -144,6 +147,7 @@ impl SqlStore {
                 postgres,
                 values,
                 lock: Arc::default(),
+                refuses_duplicates: AtomicBool::new(false),
             }));
             // The program's build chooses the release of SQLite. Any other failure can pass by itself.
             let trial = Read { stamps: vec![0], mail: vec![0], ..Read::default() };
@@ -152,6 +156,24 @@ impl SqlStore {
             }
             Ok(store)
         })
+    }
+
+    /// Refuses a call whose new state violates a unique index that the program has added to `umbel_state`. This
+    /// also holds for all clones of the store.
+    ///
+    /// The caller gets [`NotUnique`](umbel_durable::DurableError::NotUnique), which `?` in a route turns into status
+    /// 409. By default it gets [`Failed`](umbel_durable::DurableError::Failed) with the database's text, as after a
+    /// panic. In both cases the turn is undone, and a stored message is tried again.
+    ///
+    /// The error names no index. If a state has several unique values, query `umbel_state` for the one that is taken.
+    /// On SQLite, a violation in a trigger of `umbel_state` also counts.
+    ///
+    /// The store of the actor's holder decides, so use this on every node. Upgrade all nodes from release 0.1.1
+    /// first. A caller on that release cannot decode the error, and takes the outcome for unknown.
+    #[must_use]
+    pub fn refuse_duplicates(self) -> Self {
+        self.0.refuses_duplicates.store(true, Relaxed);
+        self
     }
 
     /// Returns the database, for the program's own SQL. Unless it is in memory, durable actors go on while the program
@@ -181,6 +203,7 @@ impl SqlStore {
             postgres,
             values: self.0.values,
             lock: self.0.lock.clone(),
+            refuses_duplicates: AtomicBool::new(false),
         })))
     }
 
@@ -238,6 +261,17 @@ impl SqlStore {
     pub(crate) fn failure(&self, why: StoreError) -> StoreError {
         self.check_after(&why);
         error::without_values(why)
+    }
+
+    /// Handles the error of a commit.
+    pub(crate) fn commit_failure(&self, why: StoreError) -> StoreError {
+        self.check_after(&why);
+        match why {
+            StoreError::NotUnique(why) if !self.0.refuses_duplicates.load(Relaxed) => {
+                StoreError::Rejected(why)
+            }
+            why => why,
+        }
     }
 
     pub(crate) fn postgres(&self) -> Option<&Postgres> {

@@ -64,7 +64,9 @@ impl Client {
         let late = |_| Err(StoreError::Unknown("the deadline has passed".into()));
         match timeout_at(until, self.try_insert(request, &mut is_sent)).await.unwrap_or_else(late) {
             Ok(outcome) => outcome,
-            Err(why @ StoreError::Rejected(_)) => Outcome::Failed(Failed(reason(&why.to_string()))),
+            Err(why @ (StoreError::Rejected(_) | StoreError::NotUnique(_))) => {
+                Outcome::Failed(Failed(reason(&why.to_string())))
+            }
             Err(why @ (StoreError::Unknown(_) | StoreError::Malformed(_))) if is_sent => {
                 Outcome::Failed(Unknown(why.to_string()))
             }
@@ -123,7 +125,9 @@ impl Client {
         commit.turns.push(turn);
         *is_sent = true;
         if let Err(why) = self.shared.store.commit(&commit).await {
-            let (StoreError::Rejected(_), Some((id, digest))) = (&why, &request.once) else {
+            let (StoreError::Rejected(_) | StoreError::NotUnique(_), Some((id, digest))) =
+                (&why, &request.once)
+            else {
                 return Err(why);
             };
             *is_sent = false;

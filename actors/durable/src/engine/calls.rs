@@ -12,7 +12,7 @@ use super::flights::{Call, Flight, Reply};
 use super::locks::can_leave_out;
 use super::shard::MOVING;
 use super::{Engine, Note, Output};
-use crate::DurableError::{Failed, Unknown, Unreadable};
+use crate::DurableError::{Failed, NotUnique, Unknown, Unreadable};
 use crate::limits::{LARGE_STATE_BYTES, reason};
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
@@ -60,7 +60,14 @@ impl Engine {
                     self.locked(&keys);
                 }
             }
-            (Call::Commit(_), Err(why @ (StoreError::Fenced { .. } | StoreError::Rejected(_)))) => {
+            (
+                Call::Commit(_),
+                Err(
+                    why @ (StoreError::Fenced { .. }
+                    | StoreError::Rejected(_)
+                    | StoreError::NotUnique(_)),
+                ),
+            ) => {
                 self.refused(flight, &why);
             }
             (Call::Erase(step), Ok(Reply::Erased(erased))) => self.erased(step, Ok(erased)),
@@ -284,7 +291,14 @@ impl Engine {
         if done.job.letter().is_some() && done.receipt.take().is_some() {
             return self.put_back(vec![done]);
         }
-        let (key, why) = (done.job.key().clone(), Failed(reason(&why.to_string())));
+        let key = done.job.key().clone();
+        let why = match (why, &done.job) {
+            (StoreError::NotUnique(why), Job::Request(asked)) if !asked.request.is_tell => {
+                self.note(Note::NotUnique { key: key.clone(), why: why.clone() });
+                NotUnique
+            }
+            _ => Failed(reason(&why.to_string())),
+        };
         let later = self.take_pending(|it| *it.job.key() == key);
         let forgets = !self.omits(Safeguard::DropsFailedState);
         let actor = self.activate(&key);

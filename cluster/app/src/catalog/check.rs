@@ -100,6 +100,7 @@ fn in_memory(deployed: &Settings, database: &Database) -> Settings {
         app: Default::default(),
         cluster: Default::default(),
         accepted: deployed.accepted.clone(),
+        refuses_duplicates: deployed.refuses_duplicates,
         checked: Some((database.clone(), deployed.deployment)),
     }
 }

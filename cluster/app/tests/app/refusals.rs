@@ -1,17 +1,19 @@
 //! Refusals that choose their status, and violated unique indexes.
 
 use std::error::Error as StdError;
+use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use umbel::actors::codec::{self, Limits};
+use umbel::app::AppBuilder;
 use umbel::database::{Database, Migration, sqlx};
-use umbel::durable::{DurableError, Failure, ProjectError, StoreError};
+use umbel::durable::{DurableError, Failure, ProjectError, StoreError, serve};
 use umbel::http::Problem;
 use umbel::http::axum::http::StatusCode;
 use umbel::methods::Error;
-use umbel::services::{ServiceHost, ServiceManager};
+use umbel::services::{CallError, ServiceHost, ServiceManager};
 use umbel::{App, System};
 use umbel_testkit::postgres::Server;
 
@@ -22,6 +24,8 @@ const INDEX: &[Migration] = &[Migration::new(
     "emails",
     "CREATE UNIQUE INDEX member_email ON umbel_state ((state->>'email')) WHERE kind = 'Member'",
 )];
+
+const EMAIL: &str = "ada@example.org";
 
 fn busy() -> Problem {
     Problem::new(StatusCode::TOO_MANY_REQUESTS)
@@ -50,7 +54,7 @@ struct Member {
     email: Option<String>,
 }
 
-#[umbel::actor(durable)]
+#[umbel::actor(durable, service)]
 impl Member {
     pub fn sign_up(&mut self, email: String) {
         self.email = Some(email);
@@ -61,9 +65,12 @@ impl Member {
     }
 }
 
+fn shop(folder: &Path, settings: &str) -> AppBuilder {
+    fixture::app("shop", folder, settings).migrations(INDEX).durable::<Member>()
+}
+
 /// Starts two nodes. Each actor is remote for one of them.
-async fn two_nodes(folder: &std::path::Path, settings: &str) -> [App; 2] {
-    let app = || fixture::app("shop", folder, settings).migrations(INDEX).durable::<Member>();
+async fn two_nodes(app: impl Fn() -> AppBuilder) -> [App; 2] {
     [app().start().await.unwrap(), app().start().await.unwrap()]
 }
 
@@ -110,13 +117,13 @@ async fn the_problem_of_an_actor_or_a_service_reaches_the_client_only_if_it_is_a
 #[tokio::test]
 async fn the_problem_of_a_durable_actor_reaches_each_node_and_is_kept_under_its_id() {
     let folder = tempfile::tempdir().unwrap();
-    let apps = two_nodes(folder.path(), "").await;
+    let apps = two_nodes(|| shop(folder.path(), "")).await;
     for app in &apps {
         let member = app.get::<Member>("ada");
         let why = member.order().once("id").within(PATIENCE).await.unwrap_err();
         assert_eq!(Problem::from(why), busy());
         // From here on, only the stored answer is a refusal.
-        member.sign_up("ada@example.org".into()).once("up").within(PATIENCE).await.unwrap();
+        member.sign_up(EMAIL.into()).once("up").within(PATIENCE).await.unwrap();
     }
     for app in &apps {
         let member = app.get::<Member>("ada");
@@ -127,22 +134,64 @@ async fn the_problem_of_a_durable_actor_reaches_each_node_and_is_kept_under_its_
     }
 }
 
-async fn assert_violations(settings: &str) {
+async fn sign_up(app: &App, key: &str) -> Result<(), Error> {
+    app.get::<Member>(key).sign_up(EMAIL.into()).once("id").within(PATIENCE).await
+}
+
+#[tokio::test]
+async fn by_default_a_violated_unique_index_fails_the_call_on_each_node() {
     let folder = tempfile::tempdir().unwrap();
-    let apps = two_nodes(folder.path(), settings).await;
-    let sign_up = async |app: &App, key: &str| {
-        let member = app.get::<Member>(key);
-        member.sign_up("ada@example.org".into()).once("id").within(PATIENCE).await
-    };
+    let apps = two_nodes(|| shop(folder.path(), "")).await;
     sign_up(&apps[0], "ada").await.unwrap();
     for app in &apps {
         let why = sign_up(app, "bob").await.unwrap_err();
         assert!(matches!(why, Error::Durable(DurableError::Failed(_))), "{why}");
-        assert_eq!(why.violated_index(), Some("member_email"), "{why}");
+        assert!(why.to_string().contains("member_email"), "{why}");
+        assert_eq!(Problem::from(why), Problem::new(StatusCode::INTERNAL_SERVER_ERROR));
+    }
+    for app in apps.iter().rev() {
+        stop(app).await;
+    }
+}
+
+#[tokio::test]
+async fn a_service_of_durable_actors_refuses_a_duplicate_with_a_code() {
+    let folder = tempfile::tempdir().unwrap();
+    let app = shop(folder.path(), "").refuse_duplicates().register(|module| {
+        let app = App::of(module.context())?;
+        module.service(serve("members", app.actors::<Member>()));
+        Ok(())
+    });
+    let app = app.start().await.unwrap();
+    sign_up(&app, "ada").await.unwrap();
+    let request = member::SignUp { key: "bob".into(), email: EMAIL.into() };
+    let why = app.services().call("members", request).await.unwrap_err();
+    let CallError::Failed(failure) = &why else { panic!("{why}") };
+    assert_eq!(failure.code.as_deref(), Some("not_unique"));
+    assert_eq!(Problem::from(why).status(), StatusCode::CONFLICT);
+    stop(&app).await;
+}
+
+async fn assert_violations(settings: &str) {
+    let folder = tempfile::tempdir().unwrap();
+    let apps = two_nodes(|| shop(folder.path(), settings).refuse_duplicates()).await;
+    sign_up(&apps[0], "ada").await.unwrap();
+    for app in &apps {
+        let why = sign_up(app, "bob").await.unwrap_err();
+        assert_eq!(why, Error::Durable(DurableError::NotUnique));
+        assert_eq!(Problem::from(Box::<dyn StdError>::from(why.clone())), taken());
         assert_eq!(Problem::from(why), taken());
     }
 
     let database = apps[0].database();
+    // A handler with several unique values asks in this way which one is taken.
+    let other =
+        "SELECT key FROM umbel_state WHERE kind = 'Member' AND state->>'email' = $1 AND key <> $2";
+    for (key, is_taken) in [("bob", true), ("ada", false)] {
+        let row = sqlx::query(other).bind(EMAIL).bind(key).fetch_optional(database.pool()).await;
+        assert_eq!(row.unwrap().is_some(), is_taken);
+    }
+
     sqlx::query("CREATE TABLE seat (n BIGINT PRIMARY KEY)").execute(database.pool()).await.unwrap();
     let twice = || sqlx::query("INSERT INTO seat VALUES (1), (1)");
     let plain = async || twice().execute(database.pool()).await.unwrap_err();
@@ -156,12 +205,12 @@ async fn assert_violations(settings: &str) {
 }
 
 #[tokio::test]
-async fn a_violated_unique_index_on_sqlite_gives_its_name_and_status_409_on_each_node() {
+async fn a_refused_duplicate_on_sqlite_gives_status_409_on_each_node() {
     assert_violations("").await;
 }
 
 #[tokio::test]
-async fn a_violated_unique_index_on_postgres_gives_its_name_and_status_409_on_each_node() {
+async fn a_refused_duplicate_on_postgres_gives_status_409_on_each_node() {
     let Some(server) = Server::start() else { return };
     assert_violations(&format!("database.url = '{}'", server.url("postgres"))).await;
 }

@@ -82,7 +82,9 @@ impl Ledger {
                 self.verdicts.report(ANSWERED_KEPT, &actor, what);
             }
             // An error can show a state too, and `answered` judges only those of turns.
-            Err(why @ DurableError::Failed(_)) if !is_tell && !call.is_answered => {
+            Err(why @ (DurableError::Failed(_) | DurableError::NotUnique))
+                if !is_tell && !call.is_answered =>
+            {
                 let what = format_args!("has no turn for the error of {message}: {why}");
                 self.verdicts.report(ANSWERED_KEPT, &actor, what);
             }

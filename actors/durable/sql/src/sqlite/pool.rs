@@ -35,6 +35,8 @@ struct Kept {
 /// A transaction that has failed, with the rows that it has returned before.
 pub(super) struct Failure {
     pub(super) rows: Vec<Row>,
+    /// The number of the caller's statements that have succeeded.
+    pub(super) succeeded: usize,
     pub(super) why: OperationError,
 }
 
@@ -48,6 +50,7 @@ struct Running<'a> {
 /// The part of a script that is running.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    Begin,
     Statements,
     Marker,
     Commit,
@@ -96,15 +99,17 @@ impl Pool {
         let mut rows = Vec::new();
         let (mut lease, _permits) = match self.database.with_write_permits(self.lease()).await {
             Ok(it) => it,
-            Err(why) => return Err(Failure { rows, why: why.into() }),
+            Err(why) => return Err(Failure { rows, succeeded: 0, why: why.into() }),
         };
         let mut running = Running { connection: lease.connection(), has_committed: false };
         let mut results = running.connection.fetch_many(script);
-        let mut stage = Stage::Statements;
+        let mut stage = Stage::Begin;
+        let mut succeeded = 0;
         loop {
             match results.try_next().await.and_then(|it| it.ok_or(sqlx::Error::WorkerCrashed)) {
                 Ok(Either::Left(_)) => match stage {
-                    Stage::Statements => {}
+                    Stage::Begin => stage = Stage::Statements,
+                    Stage::Statements => succeeded += 1,
                     Stage::Marker => stage = Stage::Commit,
                     Stage::Commit => break,
                 },
@@ -120,7 +125,7 @@ impl Pool {
                         }
                         why => OperationError::of_commit(why),
                     };
-                    return Err(Failure { rows, why });
+                    return Err(Failure { rows, succeeded, why });
                 }
             }
         }

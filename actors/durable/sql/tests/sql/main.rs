@@ -43,6 +43,7 @@ mod schema;
 mod scripts;
 mod site;
 mod stalls;
+mod unique;
 mod upgrades;
 mod values;
 mod wrappers;

@@ -37,31 +37,13 @@ async fn a_unique_index_fails_only_the_turn_that_violates_it(site: &Site) {
         bank.accounts.get(it.to_string()).register(format!("{it}@example.org")).await
     });
     let mut results = join_all(registrations).await;
-    let refused = results.remove(7).unwrap_err();
-    assert_eq!(refused.violated_index(), Some("email"), "{refused}");
-    let Error::Durable(DurableError::Failed(why)) = refused else { panic!("{results:?}") };
+    let Err(Error::Durable(DurableError::Failed(why))) = results.remove(7) else {
+        panic!("{results:?}")
+    };
     assert!(why.contains("email"), "{why}");
     assert_eq!(results, vec![Ok(()); 19]);
     assert_eq!(bank.accounts.get("7").deposit(1).await, Ok(1));
     assert_eq!(site.number("SELECT count(state->>'email') FROM umbel_state").await, 20);
-}
-
-on!(postgres: only_a_unique_violation_names_its_index_whatever_the_text_of_the_server);
-async fn only_a_unique_violation_names_its_index_whatever_the_text_of_the_server(site: &Site) {
-    let bank = Bank::start(&site.open().await).await;
-    site.execute(
-        "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-            RAISE USING ERRCODE = NEW.key, MESSAGE = 'doppelter Wert', CONSTRAINT = 'email';
-        END $$;
-        CREATE TRIGGER refuse BEFORE INSERT ON umbel_state
-            FOR EACH ROW WHEN (NEW.kind = 'Account') EXECUTE FUNCTION refuse()",
-    )
-    .await;
-    for (state, index) in [("23505", Some("email")), ("23514", None)] {
-        let why = bank.accounts.get(state).deposit(1).await.unwrap_err();
-        assert_eq!(why.violated_index(), index, "{why}");
-        assert!(why.to_string().ends_with("doppelter Wert"), "{why}");
-    }
 }
 
 on!(sqlite, postgres, pgbouncer: a_message_is_sent_only_if_its_transaction_commits);

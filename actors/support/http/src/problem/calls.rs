@@ -151,7 +151,7 @@ impl From<DurableError> for Problem {
     fn from(why: DurableError) -> Self {
         match why {
             DurableError::Invalid(_) => invalid(why),
-            _ if why.violated_index().is_some() => taken(why),
+            DurableError::NotUnique => taken(why),
             DurableError::IdReused => {
                 invalid(why).detail("the idempotency key was used for another request")
             }
