@@ -112,6 +112,8 @@ pub mod pages {
     pub mod supervision {}
     #[doc = include_str!("../docs/guides/topics.md")]
     pub mod topics {}
+    #[doc = include_str!("../docs/guides/web.md")]
+    pub mod web {}
     #[doc = include_str!("../docs/operations/deploy.md")]
     pub mod operations_deploy {}
     #[doc = include_str!("../docs/operations/sizing.md")]

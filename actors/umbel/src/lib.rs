@@ -41,6 +41,42 @@
     doc = "| [`Node`] | joining a cluster, and finding actors on its nodes |"
 )]
 //!
+//! # An application
+//! With the features `app`, `durable` and `http`, this program serves a counter that survives a crash. With `ownership`
+//! too, several of its processes form a cluster. The page `docs/guides/web.md` in the repository adds logins, settings,
+//! errors and tests.
+//!
+//! ```no_run
+//! # #[cfg(all(feature = "app", feature = "durable", feature = "http"))] mod example {
+//! use umbel::http::axum::{Router, extract::State, routing::post};
+//! use umbel::http::{IdempotencyKey, Problem};
+//! use umbel::{App, app::AppError, tokio};
+//!
+//! #[derive(Default, serde::Serialize, serde::Deserialize)]
+//! struct Counter(u64);
+//!
+//! #[umbel::actor(durable)]
+//! impl Counter {
+//!     pub fn add(&mut self, step: u64) -> u64 {
+//!         self.0 += step;
+//!         self.0
+//!     }
+//! }
+//!
+//! // A request that is repeated with the same key counts once.
+//! async fn visit(app: State<App>, key: IdempotencyKey) -> Result<String, Problem> {
+//!     Ok(app.get::<Counter>("visits").add(1).once(key).await?.to_string())
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), AppError> {
+//!     let routes = Router::new().route("/", post(visit));
+//!     App::builder("counter").durable::<Counter>().routes(routes).run().await
+//! }
+//! # }
+//! # fn main() {}
+//! ```
+//!
 //! # Features
 //! No feature is enabled by default. Each adds a module of the same name:
 //!
@@ -321,7 +357,8 @@ pub mod cluster {
 
 /// Actors whose state, messages and reminders commit together, in SQLite or PostgreSQL.
 ///
-/// Begin with [`Durables`](durable::Durables), which has a whole program.
+/// An application registers its kinds on an `App`, as on [the front page](crate#an-application). A program without an
+/// `App` begins with [`Durables`](durable::Durables), which has a whole example.
 #[cfg(feature = "durable")]
 pub mod durable {
     #[cfg(feature = "services")]
