@@ -114,6 +114,8 @@ impl Ledger {
                 self.called(kind, request);
                 self.order.called(place, kind, request);
             }
+            // A deletion ends the actor's calls without a turn, before its first step reaches the store.
+            Step::Arrived(request) if request.erases.is_some() => self.erases(kind),
             Step::Arrived(request) => self.fairness.arrived(place, kind, request),
             Step::Began { turn, cause, state, is_pure, .. } => {
                 let (actor, state) = (Actor::of(kind, cause), state.cloned());

@@ -215,6 +215,24 @@ fn a_state_that_a_program_has_written_itself_violates_nothing() {
 }
 
 #[test]
+fn a_call_that_a_purge_ends_violates_nothing() {
+    let program = |host: Host| async move {
+        let node = host.node().start().await?;
+        let jobs = Durables::start(node.system(), host.store()).await?.run::<Job>().await?;
+        let job = jobs.get("long");
+        let (worked, purged) = tokio::join!(job.work(Duration::from_secs(5)), async {
+            sleep(Duration::from_secs(1)).await;
+            jobs.purge("long").await
+        });
+        assert!(worked.is_err() && purged.is_ok(), "{worked:?}, {purged:?}");
+        Ok::<_, Failure>(node)
+    };
+    let world = World::new(0).strict().nodes(1, program).faults(Faults::none());
+    let outcome = world.lasts(Duration::from_secs(3)).run_once();
+    assert!(outcome.ok, "{outcome}");
+}
+
+#[test]
 fn a_store_that_is_down_read_only_or_cut_refuses_calls() {
     under(StoreFault::Down { ms: 1_000 }, |host| async move {
         assert!(matches!(stamps(&host).await, Err(StoreError::Unavailable(_))));

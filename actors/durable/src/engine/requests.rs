@@ -30,11 +30,11 @@ impl Engine {
         if let Some(refusal) = self.refusal(&request) {
             return self.outputs.push(Output::Answer(caller, refusal));
         }
+        self.observe(Step::Arrived(&request));
         if let Some(scope) = request.erases {
             self.requests.add(&request.message);
             return self.begin_erasure(Job::Request(Asked::new(request, until, caller)), scope);
         }
-        self.observe(Step::Arrived(&request));
         let key = request.key.clone();
         self.requests.add(&request.message);
         self.watch(until);
