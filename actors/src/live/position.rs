@@ -125,16 +125,17 @@ pub fn fallback_of(start: &Start) -> Option<&Start> {
     }
 }
 
-/// Returns a feed's entry in a [`client_position`]. The main feed has no label.
+/// Returns a feed's entry in a [`client_position`], unless that is empty. The main feed has no label.
 #[must_use]
 pub fn entry_of(id: &Position, label: Option<u32>) -> Option<Position> {
-    match (label, id.provenance.as_deref()) {
-        (None, _) => (!id.text.is_empty()).then(|| id.with(None)),
+    let entry = match (label, id.provenance.as_deref()) {
+        (None, _) => id,
         (Some(label), Some(Provenance::Client { further, .. })) => {
-            further.iter().find(|it| it.0 == label).map(|it| it.1.clone())
+            &further.iter().find(|it| it.0 == label)?.1
         }
-        (Some(_), _) => None,
-    }
+        (Some(_), _) => return None,
+    };
+    (!entry.text.is_empty()).then(|| entry.with(None))
 }
 
 /// Returns a position of format 1 that each feed refuses.

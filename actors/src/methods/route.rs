@@ -20,7 +20,6 @@ use crate::message::ask::reply::{Answer, Repeatable, Reply};
 use crate::system::System;
 
 /// The way to an entity, to a durable actor or through a service, for messages of the type `M`.
-#[doc(hidden)]
 pub trait Route<M>: fmt::Display + Send + Sync + 'static {
     /// Sends a message. If it belongs to an ask, also waits until that has its outcome. `within` is the
     /// time that the caller has set.

@@ -11,6 +11,7 @@ use futures_util::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
+use tokio::task::yield_now;
 use umbel_actors::__private::feeds::{Reporter, fallback_of, stopped};
 use umbel_actors::Clock;
 use umbel_actors::live::{Feed, FeedError, Position, Progress, Recorded, Start};
@@ -232,6 +233,8 @@ impl Reader {
     /// Finds the start. Returns the first event, if that is the way to it.
     async fn begin(&mut self) -> Result<Option<Entry>, FeedError> {
         let Some((anchor, begin)) = self.start.take() else { return Ok(None) };
+        // A response has to learn of all its feeds before it sends the id of an event.
+        yield_now().await;
         let tail = &self.guard.tail;
         let end = anchor.mark().await.ok_or_else(|| tail.failure().unwrap_or_else(stopped))?;
         (self.mark, self.history) = (end, end.number());

@@ -1,6 +1,7 @@
 //! The id from which a client resumes its feeds.
 //!
-//! An id is the position of the main feed, or nothing, and then `,LABEL:POSITION` for each further feed of events.
+//! An id is the position of the main feed, and then `,LABEL:POSITION` for each further feed of events.
+//! A position is empty until its feed has begun.
 
 use std::convert::Infallible;
 use std::fmt::Write;
@@ -66,7 +67,8 @@ impl LastEventId {
         let mut further = Vec::new();
         while let Some((rest, entry)) = id.rsplit_once(',')
             && let Some((label, position)) = entry.split_once(':')
-            && let (Ok(label), Some(_)) = (u32::from_str_radix(label, 16), parse_position(position))
+            && let Ok(label) = u32::from_str_radix(label, 16)
+            && is_entry(position)
         {
             further.push((label, position.into()));
             id = rest;
@@ -91,14 +93,17 @@ pub(crate) fn format_id(
     let mut entries = String::new();
     for (label, position) in further {
         // Only a program's own position has another form. It cannot be told from the main feed's.
-        let position =
-            parse_position(position.as_str()).map_or_else(false_position, |_| position.clone());
+        let position = if is_entry(position.as_str()) { position } else { false_position() };
         let _ = write!(entries, ",{label:x}:{position}");
     }
     if entries.is_empty() {
         return main.cloned();
     }
     Some(format!("{}{entries}", main.map_or("", Position::as_str)).into())
+}
+
+fn is_entry(position: &str) -> bool {
+    position.is_empty() || parse_position(position).is_some()
 }
 
 fn last_id(headers: &HeaderMap, uri: &Uri) -> Option<String> {

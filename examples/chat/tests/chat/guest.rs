@@ -68,7 +68,7 @@ impl Guest {
 
     /// Returns the number of feeds for which the last id has a position.
     pub(crate) fn positions(&self) -> usize {
-        self.position.split(',').filter(|it| !it.is_empty()).count()
+        self.position.split(',').filter(|it| !it.is_empty() && !it.ends_with(':')).count()
     }
 
     pub(crate) fn names(&self) -> Vec<&str> {

@@ -56,7 +56,7 @@ async function open(browser, name, port) {
     window.feed = follow(`/rooms/tea?name=${name}`, on);
   }, name);
   // Both feeds have begun once the id has two positions.
-  await until(page, () => /.,/.test(feed.position));
+  await until(page, () => /.,\w+:./.test(feed.position));
   return Object.assign(page, { name });
 }
 

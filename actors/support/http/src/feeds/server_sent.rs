@@ -29,8 +29,8 @@ pub struct SseResponse(Feeds);
 /// for a later item must keep their `Recorded` until then. The feeds are dropped when the connection closes.
 ///
 /// A reload and a shutdown only end the response to a GET, so that the browser reconnects. So do an
-/// interrupted feed, and 10,000 stored events or 16 MiB of them, unless the client has items without a position. Other
-/// causes have a named event:
+/// interrupted feed, and 10,000 stored events of the main feed or 16 MiB of them, if the client can
+/// resume. Other causes have a named event:
 ///
 /// | event | meaning | the browser reconnects |
 /// |---|---|---|

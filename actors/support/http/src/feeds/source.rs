@@ -58,11 +58,11 @@ impl Source {
         self.progress.label.is_none() || self.progress.has_feed()
     }
 
-    /// Returns the label and the position of a further feed of events. It has a false one until it has begun,
+    /// Returns the label and the position of a further feed of events. It has an empty one until it has begun,
     /// so that no id of its response is a plain position.
     pub(super) fn entry(&self) -> Option<(u32, Position)> {
         let is_beginning = self.progress.has_feed() && self.events.is_some();
-        let position = self.sent.clone().or_else(|| is_beginning.then(false_position));
+        let position = self.sent.clone().or_else(|| is_beginning.then(|| "".into()));
         self.progress.label.zip(position)
     }
 
