@@ -18,9 +18,9 @@ impl AppBuilder {
     /// Their type lists all keys of that section, also those that a task reads by [`ModuleContext::config`].
     /// A program without settings writes `|app, ()|`.
     ///
-    /// The start fails if `make` fails, or if a setting is missing, invalid or unknown. Unknown keys are not noticed
-    /// in an enum, or beside serde's `flatten`. Declare a secret as a [`Secret`](umbel_modules::Secret), which
-    /// neither an error nor `Debug` shows.
+    /// The start fails if `make` fails, or if a setting is missing, invalid or unknown. Declare a secret as a
+    /// [`Secret`](umbel_modules::Secret), which neither an error nor `Debug` shows, and which must not be empty.
+    /// In an enum, or with serde's `flatten`, an unknown key or an empty secret may go unnoticed.
     ///
     /// `make` runs again at each reload, with the current settings. If that fails, the earlier routes keep serving.
     ///

@@ -25,7 +25,7 @@ pub struct Tree {
     /// The original text of a variable that contains a list or a table. It is used if the key
     /// expects a text.
     pub(crate) text: Option<Box<str>>,
-    /// True if a struct refuses unknown keys, even without serde's `deny_unknown_fields`.
+    /// True if a struct refuses unknown keys, even without serde's `deny_unknown_fields`, and a secret must not be empty.
     pub(crate) is_exact: bool,
     pub(crate) value: Value,
 }

@@ -65,8 +65,8 @@ async fn sign(State(app): State<App>, request: Request, next: Next) -> Response 
 }
 
 fn routes(app: App, settings: Settings) -> Result<Router, Failure> {
-    if settings.token.is_empty() {
-        return Err(Failure::new("the token is empty"));
+    if settings.page.size > 100 {
+        return Err(Failure::new("the page is too large"));
     }
     let shop = Shop { app, settings: Arc::new(settings) };
     let routes = Router::new().route("/", get(size));
@@ -121,13 +121,25 @@ async fn a_bad_setting_fails_the_start_with_its_key_and_without_its_value() {
         (Some("token = 'a', page.sise = 'hunter2'"), "page.sise: unknown field `sise`"),
         (Some("token = 'a', page.size = 'hunter2'"), "page.size: invalid type: string"),
         (Some("token = ['hunter2']"), "token: "),
-        (Some("token = ''"), "the token is empty"),
+        (Some("token = ''"), "token: the secret is empty"),
+        (Some("token = 'a', page.size = 101"), "the page is too large"),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let settings = section.map(|it| format!("modules.shop = {{ {it} }}")).unwrap_or_default();
         let why = shop(folder.path(), &settings).start().await.unwrap_err().to_string();
         assert!(why.contains(expected) && !why.contains("hunter2"), "{section:?}: {why}");
     }
+}
+
+#[tokio::test]
+async fn an_empty_variable_for_a_secret_fails_the_start() {
+    let folder = tempfile::tempdir().unwrap();
+    let app = App::builder("shop").isolated(folder.path()).with_node(fixture::node);
+    let app = app.setting("app.start_within", format_args!("{PATIENCE:?}"));
+    let app = app.setting("cluster.lease", format_args!("{:?}", fixture::LEASE));
+    let app = app.setting("modules.shop.token", "").routes_with(routes);
+    let why = app.start().await.unwrap_err().to_string();
+    assert!(why.contains("the secret is empty"), "{why}");
 }
 
 #[tokio::test]

@@ -248,6 +248,10 @@ impl<'de> Deserializer<'de> for &'de Tree {
         visitor: V,
     ) -> Result<V::Value, Fault> {
         match self.word() {
+            // A platform may pass a variable that nobody has set as an empty one.
+            Some("") if name == SECRET && self.is_exact => {
+                Err(Fault::custom("the secret is empty").at(self))
+            }
             Some(_) if name == SECRET => self.deserialize_str(visitor),
             _ => visitor.visit_newtype_struct(self).map_err(|fault| fault.at(self)),
         }

@@ -6,12 +6,12 @@ use super::{Tree, Value};
 use crate::error::Problem;
 use crate::place::Place;
 
-/// Reads a value as if each struct had serde's `deny_unknown_fields`.
+/// Reads a value as if each struct had serde's `deny_unknown_fields`, and refuses an empty secret.
 ///
 /// serde lists no fields for an enum, or for a struct with `flatten`, so those stay unchecked.
 ///
 /// # Errors
-/// Returns a [`Problem`] if the value is not a `T`, or has a key that `T` lacks.
+/// Returns a [`Problem`] if the value is not a `T`, has a key that `T` lacks, or has an empty secret.
 pub fn read_exactly<T: DeserializeOwned>(tree: &Tree) -> Result<T, Problem> {
     let mut tree = tree.clone();
     make_exact(&mut tree);
