@@ -6,6 +6,7 @@ mod http2;
 mod paced_body;
 mod upgrade;
 
+use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -49,6 +50,9 @@ const REFUSE_WITHIN: Duration = Duration::from_secs(2);
 /// The first bytes of a client that uses HTTP/2.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
+/// The first bytes of a liveness probe.
+const PROBE: &[u8] = b"GET /healthz ";
+
 type Io = Stream<Socket>;
 
 /// The state that all connections of a server share.
@@ -73,10 +77,13 @@ impl ServerContext {
         mut slot: Slot,
     ) {
         if slot.is_over_limit {
-            let stopping = async {
-                let _ = stage.wait_for(|now| *now >= Stage::Draining).await;
+            let cannot_wait = async {
+                tokio::select! {
+                    _ = stage.wait_for(|now| *now >= Stage::Draining) => {}
+                    () = until_probed(&stream) => {}
+                }
             };
-            slot = self.slots.wait_for_room(slot, stopping).await;
+            slot = self.slots.wait_for_room(slot, cannot_wait).await;
         }
         let Slot { permit, is_over_limit } = slot;
         let phases = Arc::new(Phases::default());
@@ -102,6 +109,14 @@ impl ServerContext {
         let mut request = RequestBody::wrap(request, &phases);
         request.extensions_mut().insert(ConnectInfo(peer));
         self.dispatch.answer(request, phases, is_over_limit).await
+    }
+}
+
+/// Returns if the first bytes of a connection are a liveness probe, which may time out before a slot is free.
+async fn until_probed(stream: &TcpStream) {
+    let mut first = [0; PROBE.len()];
+    if stream.peek(&mut first).await.is_err() || first != PROBE {
+        pending().await
     }
 }
 

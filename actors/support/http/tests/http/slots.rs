@@ -112,6 +112,18 @@ async fn when_websockets_have_all_slots_requests_get_503_but_the_process_is_aliv
 }
 
 #[tokio::test]
+async fn at_the_limit_a_liveness_probe_does_not_wait_for_a_slot() {
+    let server = start(1).await;
+    clock::frozen(async {
+        let mut socket = send(&server, &upgrade_request("/m/ws", "http://own.test")).await;
+        socket.head().await;
+        let mut probe = send(&server, "GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await;
+        assert!(is_served(&mut probe).await);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_silent_connection_over_the_limit_is_closed() {
     let server = start(1).await;
     let _first = Raw::connect(&server).await;
