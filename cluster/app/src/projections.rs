@@ -62,23 +62,31 @@ trait FnWithExplicitParameterTypes<'a> {
     fn boxed_call(self, connection: &'a mut AnyConnection, page: &'a Page) -> Applied<'a>;
 }
 
-/// The result of a projection. The compiler gives advice for a missing trait, but not for a wrong `Output`.
+/// Requires that `T` is the result of a projection. The compiler gives advice for a missing trait, but not for a wrong
+/// `Output`. It infers a parameter from the only implementation, but not `Self`.
 #[diagnostic::on_unimplemented(
     message = "a projection must return `Result<(), umbel::durable::Failure>`",
     note = "its error is `umbel::durable::Failure`, and not the `Failure` of services and modules"
 )]
-trait PageResult {}
+trait PageResult<T> {
+    fn of(output: T) -> Result<(), durable::Failure>;
+}
 
-impl PageResult for Result<(), durable::Failure> {}
+impl PageResult<Result<(), durable::Failure>> for () {
+    fn of(output: Result<(), durable::Failure>) -> Result<(), durable::Failure> {
+        output
+    }
+}
 
 impl<'a, P, F> FnWithExplicitParameterTypes<'a> for P
 where
     P: FnOnce(&'a mut AnyConnection, &'a Page) -> F,
-    F::Output: PageResult,
-    F: Future<Output = Result<(), durable::Failure>> + Send + 'a,
+    F: Future + Send + 'a,
+    (): PageResult<F::Output>,
 {
     fn boxed_call(self, connection: &'a mut AnyConnection, page: &'a Page) -> Applied<'a> {
-        Box::pin(self(connection, page))
+        let output = self(connection, page);
+        Box::pin(async { <()>::of(output.await) })
     }
 }
 
