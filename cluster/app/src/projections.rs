@@ -63,7 +63,7 @@ trait FnWithExplicitParameterTypes<'a> {
 }
 
 /// Requires that `T` is the result of a projection. The compiler gives advice for a missing trait, but not for a wrong
-/// `Output`. It infers a parameter from the only implementation, but not `Self`.
+/// `Output`. `T` is not `Self`, so that the compiler infers a closure's result from the only implementation.
 #[diagnostic::on_unimplemented(
     message = "a projection must return `Result<(), umbel::durable::Failure>`",
     note = "its error is `umbel::durable::Failure`, and not the `Failure` of services and modules"

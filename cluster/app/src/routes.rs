@@ -20,7 +20,8 @@ impl AppBuilder {
     ///
     /// The start fails if `make` fails, or if a setting is missing, invalid or unknown. Declare a secret as a
     /// [`Secret`](umbel_modules::Secret), which neither an error nor `Debug` shows, and which must not be empty.
-    /// In an enum, or with serde's `flatten`, an unknown key or an empty secret may go unnoticed.
+    /// Leave an optional one unset. An unknown key or an empty secret may go unnoticed in an enum, with serde's `flatten`,
+    /// and in a section that the program has written into its [`config`](Self::config).
     ///
     /// `make` runs again at each reload, with the current settings. If that fails, the earlier routes keep serving.
     ///

@@ -112,7 +112,8 @@ impl ServerContext {
     }
 }
 
-/// Returns if the first bytes of a connection are a liveness probe, which may time out before a slot is free.
+/// Waits until the first bytes of a connection show a liveness probe, and for ever if they do not. A probe may time out
+/// before a slot is free.
 async fn until_probed(stream: &TcpStream) {
     let mut first = [0; PROBE.len()];
     if stream.peek(&mut first).await.is_err() || first != PROBE {

@@ -15,6 +15,7 @@ pub struct HttpOptions {
     /// A further connection makes the server warn, and close the one that has been idle for the longest
     /// time, at least 1 s. If no slot is free after 3 s, its request gets status 503, unless it is for
     /// `/healthz` or `/metrics`. At most 1,024 connections wait in this way, and others in the system's backlog.
+    /// `GET /healthz` over HTTP/1 does not wait.
     ///
     /// There is no separate limit per client, so a single one can use all connections.
     /// The [readers of feeds](crate::HttpServerBuilder::readers) do not count.

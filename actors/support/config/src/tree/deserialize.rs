@@ -248,7 +248,7 @@ impl<'de> Deserializer<'de> for &'de Tree {
         visitor: V,
     ) -> Result<V::Value, Fault> {
         match self.word() {
-            // A platform may pass a variable that nobody has set as an empty one.
+            // A platform may pass an unset variable as an empty one.
             Some("") if name == SECRET && self.is_exact => {
                 Err(Fault::custom("the secret is empty").at(self))
             }
