@@ -108,7 +108,7 @@ async fn a_connection_over_the_limit_waits_for_a_free_slot() {
     until(|| server.connections() == 2).await;
 
     let mut waiting = Raw::connect(&server).await;
-    waiting.send("GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await;
+    waiting.send("GET /readyz HTTP/1.1\r\nhost: x\r\n\r\n").await;
     let early = tokio::time::timeout(Duration::from_millis(200), waiting.head()).await;
     assert!(early.is_err(), "it is not served yet");
     assert_eq!(server.connections(), 2);
