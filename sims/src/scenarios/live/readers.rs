@@ -64,14 +64,16 @@ impl Site {
     }
 
     /// Loads the state of one room after the other, and checks that the events after its position go on from it.
+    ///
+    /// It ends with the faults. Each new feed reads the store, which would hide a lost hint from the other readers.
     pub(super) async fn load_and_follow(&self) {
         let chance = &mut self.chance(500);
-        loop {
+        while !self.host.faults_are_over() {
             sleep(PAUSE).await;
             let room = self.room(chance.below(ROOMS));
             let Ok((mut last, position)) = room.last().with_position().await else { continue };
-            // The world takes the position of an empty room for the number of an event, and a restore uses numbers again.
-            if last == 0 && self.story == Story::Restores {
+            // The position of an empty room has no event by which to notice a restore or a purge.
+            if last == 0 && matches!(self.story, Story::Restores | Story::Purges) {
                 continue;
             }
             self.stall(chance, 10).await;
@@ -86,8 +88,8 @@ impl Site {
                         break;
                     }
                 };
-                // The position of a room without events has no event by which to notice a purge.
-                if line.previous != last && self.story != Story::Purges {
+                let begins_again = self.story == Story::Purges && line.previous == 0;
+                if line.previous != last && !begins_again {
                     self.report(FEEDS_RESUME, format_args!("{line:?} follows the state {last}"));
                 }
                 last = line.id;
