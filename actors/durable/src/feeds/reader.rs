@@ -136,7 +136,7 @@ impl Begin {
         match self {
             Self::Oldest => Origin::Oldest,
             Self::Latest(count) => Origin::Latest(count),
-            Self::After(mark) => Origin::After(mark.through),
+            Self::After(mark) => mark.last.map_or(Origin::Oldest, |it| Origin::After(it.number)),
         }
     }
 

@@ -72,10 +72,6 @@ impl Site {
             sleep(PAUSE).await;
             let room = self.room(chance.below(ROOMS));
             let Ok((mut last, position)) = room.last().with_position().await else { continue };
-            // The position of an empty room has no event by which to notice a restore or a purge.
-            if last == 0 && matches!(self.story, Story::Restores | Story::Purges) {
-                continue;
-            }
             self.stall(chance, 10).await;
             let mut feed = room.events(position);
             // A quiet room has no further line.
@@ -88,7 +84,8 @@ impl Site {
                         break;
                     }
                 };
-                let begins_again = self.story == Story::Purges && line.previous == 0;
+                // The position of an empty room has no event by which to notice a purge.
+                let begins_again = self.story == Story::Purges && (line.previous == 0 || last == 0);
                 if line.previous != last && !begins_again {
                     self.report(FEEDS_RESUME, format_args!("{line:?} follows the state {last}"));
                 }
