@@ -6,6 +6,7 @@
 
 mod address;
 mod files;
+mod idle;
 mod relay;
 mod socket;
 mod threads;
@@ -20,10 +21,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::Notify;
-use tokio::time::Instant;
 
 use self::files::{FileId, Lock};
+use self::idle::Parking;
 pub(crate) use self::socket::Socket;
 use self::threads::Threads;
 pub(crate) use self::threads::{Thread, Wait};
@@ -38,9 +38,6 @@ const KERNEL: u64 = u64::MAX - 6;
 /// The resolution of tokio's timers.
 const TICK: Duration = Duration::from_millis(1);
 
-/// Maximum number of switches to a thread in one tick. So blocking work takes time, and a kill can fall into it.
-const SWITCHES_MAX: usize = 32;
-
 /// The operating system of one process.
 pub(crate) struct Kernel {
     shared: Arc<Shared>,
@@ -49,9 +46,9 @@ pub(crate) struct Kernel {
     runtime: Mutex<Option<Handle>>,
     chance: Mutex<Chance>,
     threads: Mutex<Threads>,
-    /// Notified when the runtime has no task to run, and the process has threads.
-    idle: Notify,
+    parking: Parking,
     has_had_threads: AtomicBool,
+    has_had_children: AtomicBool,
     descriptors: Mutex<BTreeMap<RawFd, Open>>,
     record_locks: Mutex<BTreeMap<FileId, Arc<Lock>>>,
 }
@@ -82,11 +79,9 @@ impl Kernel {
         // All simulated processes share the descriptors of one real process. The usual limit is for one.
         let limit = getrlimit(Resource::Nofile);
         let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
-        builder.enable_io().on_thread_park(|| {
-            Caller::with(|Caller { kernel, .. }| {
-                kernel.has_had_threads().then(|| kernel.idle.notify_one())
-            });
-        });
+        builder.enable_io().on_thread_park(|| _ = Caller::with(Caller::parks));
+        // With a longer interval, the order of tasks would depend on the number of wake-ups, which a real signal raises.
+        builder.global_queue_interval(1);
     }
 
     pub(crate) fn new(shared: Arc<Shared>, place: Place, runtime: Handle) -> Arc<Self> {
@@ -97,8 +92,9 @@ impl Kernel {
             runtime: Mutex::new(Some(runtime)),
             chance: Mutex::new(chance),
             threads: Mutex::default(),
-            idle: Notify::new(),
+            parking: Parking::default(),
             has_had_threads: AtomicBool::new(false),
+            has_had_children: AtomicBool::new(false),
             descriptors: Mutex::default(),
             record_locks: Mutex::default(),
         })
@@ -107,27 +103,6 @@ impl Kernel {
     /// Makes this kernel answer the calls of the world's thread.
     pub(crate) fn enter(self: &Arc<Self>) -> Entered {
         Entered(set_caller(Some(Caller { kernel: self.clone(), thread: None })))
-    }
-
-    /// Lets the tasks and the threads of the process run until a time of its runtime.
-    pub(crate) async fn run_until(&self, until: Instant) {
-        let mut end = std::pin::pin!(tokio::time::sleep_until(until));
-        let mut switches = None;
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut end => return,
-                () = self.idle.notified() => {}
-            }
-            let left =
-                switches.take().unwrap_or_else(|| 1 + self.chance.lock().below(SWITCHES_MAX));
-            if left > 0 && self.switch() {
-                switches = Some(left - 1);
-            } else {
-                // A paused runtime does not advance by itself while it has blocking work.
-                tokio::time::advance(TICK).await;
-            }
-        }
     }
 
     pub(crate) fn has_had_threads(&self) -> bool {
@@ -165,6 +140,7 @@ impl Kernel {
     /// Fails under [`check`](crate::check()), because a child process has the real time and network.
     pub(crate) fn may_spawn(&self) -> io::Result<()> {
         if !self.shared.fleet().is_checked {
+            self.has_had_children.store(true, Ordering::Relaxed);
             return Ok(());
         }
         Err(self.refuse(

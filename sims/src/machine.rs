@@ -182,8 +182,8 @@ impl Machine {
         });
         self.process = Some(Process {
             place,
-            application: Executor::new(runtime),
-            control: control.map(Executor::new),
+            application: Executor::new(runtime, kernel.clone()),
+            control: control.map(|it| Executor::new(it, kernel.clone())),
             order: Chance::new(seed),
             kernel,
             born: self.clock.monotonic(),
@@ -344,6 +344,15 @@ impl Machine {
 
     // --- Time
     // -------------------------------------------------------------------------------------
+
+    /// Returns the time for which the machine has nothing to do from `now` on, unless it is woken.
+    pub(crate) fn idle_for(&self, now: Duration) -> Duration {
+        match &self.process {
+            _ if self.drifts_until.is_some() => Duration::ZERO,
+            Some(process) => process.idle_for(self.clock.monotonic_at(now)),
+            None => Duration::MAX,
+        }
+    }
 
     /// Runs the process until `end`. Returns `true` if the process has ended by itself.
     pub(crate) fn work(&mut self, now: Duration, end: Duration) -> bool {

@@ -146,6 +146,14 @@ impl Network {
         self.trace.note(self.now, what);
     }
 
+    /// Returns the time at which the network has something to do. While a fault lasts, that is now.
+    pub(crate) fn next_event(&self) -> Option<Duration> {
+        if !(self.paths.is_empty() && self.stalls.is_empty() && self.retries.is_empty()) {
+            return Some(self.now);
+        }
+        self.due.iter().filter_map(|it| it.keys().next()).map(|(at, _)| *at).min()
+    }
+
     pub(crate) fn set_now(&mut self, now: Duration) {
         self.now = now;
         let mended = self.paths.iter_mut().map(|(way, path)| (*way, path.mend(now)));

@@ -2,6 +2,7 @@
 
 mod durable;
 mod faults;
+mod idle;
 mod operator;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -266,8 +267,11 @@ impl<'a> Run<'a> {
         (outcome, seen)
     }
 
-    /// Runs one step: each machine in turn, then the invariants.
+    /// Runs the next step that has work: each machine in turn, then the invariants.
     fn step(&mut self) {
+        if !self.world.is_strict {
+            self.skip_idle_steps();
+        }
         self.shared.network().set_now(self.now);
         while let Some((at, machine)) = self.restarts.first().copied()
             && at <= self.now

@@ -1,9 +1,9 @@
 //! The kernel on a platform on which no world runs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle};
-use tokio::time::Instant;
 
 use crate::network::Place;
 use crate::shared::Shared;
@@ -21,8 +21,13 @@ impl Kernel {
 
     pub(crate) fn enter(self: &Arc<Self>) {}
 
-    pub(crate) async fn run_until(&self, until: Instant) {
-        tokio::time::sleep_until(until).await;
+    pub(crate) async fn run(&self) -> Duration {
+        tokio::task::yield_now().await;
+        Duration::ZERO
+    }
+
+    pub(crate) fn has_woken_thread(&self) -> bool {
+        false
     }
 
     pub(crate) fn has_had_threads(&self) -> bool {

@@ -83,16 +83,26 @@ impl Kernel {
         true
     }
 
-    /// Advances the clock to the next deadline, of a thread or `own`. Returns `false` if there is none.
-    fn advance(&self, own: Option<Duration>) -> bool {
+    /// Returns whether a thread no longer has to wait, although its deadline may not have come.
+    pub(crate) fn has_woken_thread(&self) -> bool {
+        let is_woken = |it: &Thread| matches!(&it.state().0, State::Waits(wait) if (wait.is_met)());
+        self.threads.lock().living.iter().any(|(_, it)| is_woken(it))
+    }
+
+    /// Returns the time until the next deadline of a thread.
+    pub(super) fn until_deadline(&self) -> Option<Duration> {
         let threads = self.threads.lock();
         let deadlines = threads.living.iter().filter_map(|(_, it)| match &it.state().0 {
             State::Waits(wait) => wait.until,
             State::Runs | State::Ended => None,
         });
-        let Some(next) = deadlines.chain(own).min() else { return false };
-        ambient::advance(next.saturating_sub(now()));
-        true
+        deadlines.min().map(|it| it.saturating_sub(now()))
+    }
+
+    /// Advances the clock to the next deadline, of a thread or `own`. Returns `false` if there is none.
+    fn advance(&self, own: Option<Duration>) -> bool {
+        let own = own.map(|it| it.saturating_sub(now()));
+        self.until_deadline().into_iter().chain(own).min().map(ambient::advance).is_some()
     }
 
     /// Lets the threads of a process end, after its runtime was dropped and the run was judged. Returns the number

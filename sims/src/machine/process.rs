@@ -79,15 +79,28 @@ impl Process {
         self.kernel.inspect(|it| it.stop()).filter(|it| it.has_had_threads())
     }
 
+    /// Returns the time for which the process has nothing to do, from a time of its machine on.
+    pub(super) fn idle_for(&self, time: Duration) -> Duration {
+        // With two runtimes, one can set a timer of the other, which would miss it.
+        let needs_each_step = self.control.is_some()
+            || self.busy.is_some()
+            || self.paused_until.is_some()
+            || self.slow.is_some()
+            || !matches!(self.leaving, Leaving::No);
+        if needs_each_step { Duration::ZERO } else { self.application.idle_for(time - self.born) }
+    }
+
     /// Runs the process during a step of the world, which spans `times` of its machine.
     pub(super) fn run(&mut self, step: Range<Duration>, times: Range<Duration>) {
+        if self.idle_for(times.start) >= step.end - step.start {
+            return;
+        }
         let _entered = self.kernel.as_ref().map(Kernel::enter);
         let (now, times) = (step.start, times.start - self.born..times.end - self.born);
         if self.busy.take_if(|busy| busy.end <= now).is_some() {
             self.awake_since = now;
         }
-        let kernel = self.kernel.as_deref();
-        let run = |executor: &mut Executor| executor.run(kernel, &times, step.end - now);
+        let run = |executor: &mut Executor| executor.run(&times, step.end - now);
         let application = self.busy.is_none().then_some(&mut self.application);
         // Blocked code occupies the application, and pauses the whole process if it has held the control thread.
         let (busy, paused) = match &mut self.control {

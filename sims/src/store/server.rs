@@ -133,6 +133,12 @@ impl Server {
         }
     }
 
+    /// Returns the time at which the next call or answer arrives, or a backup is taken.
+    pub(crate) fn next_event(&self) -> Option<Duration> {
+        let backups = self.backups.iter().filter(|(_, it)| it.is_none()).map(|(at, _)| *at);
+        backups.chain(self.transit.keys().next().map(|(at, _)| *at)).min()
+    }
+
     /// Carries out the calls that have arrived by `now`, and passes on the answers that have.
     /// Stops after a commit, and returns its machine and its turns.
     pub(crate) fn advance(

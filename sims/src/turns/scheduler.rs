@@ -56,6 +56,11 @@ impl Scheduler {
         self.wakers.extract_if(..=(now, u64::MAX), |_, _| true).map(|(_, waker)| waker).collect()
     }
 
+    /// Returns the time at which the next stall ends.
+    pub(crate) fn next_wake(&self) -> Option<Duration> {
+        self.wakers.keys().next().map(|(at, _)| *at)
+    }
+
     pub(super) fn yields(&mut self, machine: usize) -> bool {
         self.reorder_percent > 0
             && self.chance(ORDER, machine).below(100) < usize::from(self.reorder_percent)

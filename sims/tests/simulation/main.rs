@@ -33,6 +33,7 @@ mod format;
 #[cfg(feature = "command")]
 mod handlers;
 mod hangs;
+mod idle;
 mod journal;
 #[cfg(feature = "command")]
 mod lasting;

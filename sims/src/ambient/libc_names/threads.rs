@@ -76,8 +76,15 @@ replace! {
         caller.sleep(Duration::from_micros(micros.into())).map(|()| Ok(0))?
     }
 
-    /// A thread with a runtime of its own waits here.
+    /// The runtime of the process waits here, and so does a thread with a runtime of its own.
     fn epoll_wait(fd: c_int, events: *mut epoll_event, most: c_int, ms: c_int) -> c_int {
+        if caller.is_parking() && ms != 0 {
+            let ready = real(fd, events, most, 0);
+            if ready == 0 {
+                caller.is_idle_for(ms.try_into().map_or(Duration::MAX, Duration::from_millis));
+            }
+            return Some(checked(ready));
+        }
         wait_for_events(caller, ms, || real(fd, events, most, 0))?
     }
 
