@@ -241,7 +241,7 @@ impl Test {
             }
             Ok(())
         });
-        let trace = self.write_trace(&world.clone().plan(plan));
+        let trace = self.write_trace(&world.clone().replaying(plan));
         format!("{story}\n{}{trace}{kept}", self.replay(seed))
     }
 

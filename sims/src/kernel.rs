@@ -9,6 +9,8 @@ mod files;
 mod idle;
 mod relay;
 mod socket;
+#[cfg(feature = "app")]
+mod statements;
 mod threads;
 
 use std::collections::BTreeMap;
@@ -25,6 +27,8 @@ use tokio::runtime::{Builder, Handle};
 use self::files::{FileId, Lock};
 use self::idle::Parking;
 pub(crate) use self::socket::Socket;
+#[cfg(feature = "app")]
+pub(crate) use self::statements::Statement;
 use self::threads::Threads;
 pub(crate) use self::threads::{Thread, Wait};
 use crate::chance::Chance;

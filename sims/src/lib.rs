@@ -94,6 +94,17 @@ mod scenarios;
 mod shared;
 mod shrink;
 mod snapshot;
+#[cfg_attr(
+    not(all(
+        feature = "app",
+        target_os = "linux",
+        target_env = "gnu",
+        target_pointer_width = "64",
+        not(target_feature = "crt-static")
+    )),
+    path = "sqlite/absent.rs"
+)]
+mod sqlite;
 mod standing;
 mod store;
 mod store_fault;

@@ -75,6 +75,10 @@ impl Plan {
         self.0.iter().map(|entry| (entry.at_ms, &entry.fault))
     }
 
+    pub(crate) fn remove_store_faults(&mut self) {
+        self.0.retain(|it| !matches!(it.fault, AnyFault::Store(_)));
+    }
+
     /// Returns the faults of the type [`Fault`].
     pub(crate) fn basic(&self) -> Vec<Planned> {
         let basic = |(at_ms, fault): (u64, &AnyFault)| match fault {

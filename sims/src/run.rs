@@ -34,6 +34,7 @@ use crate::outcome::Outcome;
 use crate::plan::{AnyFault, Plan};
 use crate::progress::Progress;
 use crate::shared::Shared;
+use crate::sqlite;
 use crate::standing::Standing;
 use crate::store::Server;
 use crate::turns::{History, Observer, Scheduler};
@@ -57,6 +58,10 @@ pub(crate) struct Seen {
     pub(crate) failed_start: Option<String>,
     /// True if faults were drawn, and ended before any program had started or any turn had begun.
     pub(crate) starts_late: bool,
+    /// `None` unless an invariant has asked for durable states. True if the world has seen a store.
+    pub(crate) has_states: Option<bool>,
+    /// `None` unless the test has asked for faults of the store. True if the world has seen a database.
+    pub(crate) has_store_faults: Option<bool>,
 }
 
 /// A running world.
@@ -86,7 +91,8 @@ impl<'a> Run<'a> {
         let plan = world.all_planned();
         let machines = world.programs.len() + world.clients.len() + world.outside.len();
         let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
-        let store = Server::new(world.seed, &plan, world.mutant);
+        let mut store = Server::new(world.seed, &plan, world.mutant);
+        store.files.have_faults = world.asks_store_faults();
         let shared = Shared::new(network, store, world.mutant);
         shared.plan().clone_from(&plan);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
@@ -103,6 +109,7 @@ impl<'a> Run<'a> {
         let has_kernel = !world.is_strict;
         if has_kernel {
             Kernel::prepare(runtimes.builder());
+            sqlite::add_hooks();
         }
         let machine = |(number, program): (usize, Program)| {
             Machine::new(number, seed(number), shared.clone(), program, has_kernel)
@@ -232,7 +239,9 @@ impl<'a> Run<'a> {
         }
         let failed_start = self.failure.take().map(|(_, why)| why);
         let starts_late = was_starting && history.begins_late() && self.world.draws_faults();
-        let mut seen = Seen { history, starts_late, conditions: take_conditions(), failed_start };
+        let conditions = take_conditions();
+        let mut seen = Seen { history, starts_late, conditions, failed_start, ..Seen::default() };
+        self.note_use_of_store(&mut seen);
         // A process whose machine ends reports nothing more.
         let kernels: Vec<_> = self.machines.iter_mut().flat_map(Machine::destroy).collect();
         self.shared.drop_oracles();
@@ -290,6 +299,7 @@ impl<'a> Run<'a> {
         let (now, end) = (self.now, self.now + self.world.step);
         for number in 0..self.machines.len() {
             self.progress.begins(self.now, number);
+            let commits = self.shared.store().files.commits;
             if self.on(number, |it| it.work(now, end)) {
                 self.on(number, Machine::exit);
                 let down = self.leaving.remove(&number).unwrap_or_default();
@@ -305,6 +315,7 @@ impl<'a> Run<'a> {
                 self.on(number, Machine::exit);
                 self.restarts.insert((end + STARTS_AGAIN, number));
             }
+            self.judge_commits_since(commits);
             self.interrupt();
         }
         self.now = end;

@@ -22,7 +22,7 @@ pub(crate) fn shrink(world: &World, mut failed: Outcome) -> Outcome {
     // Otherwise a wrong fix by a destructor would pass the reduced plan.
     let stays = |it: &Entry| world.is_checked && it.fault == ProcessFault::no_destructors().into();
     let (staying, others): (Vec<_>, _) = world.all_planned().0.into_iter().partition(stays);
-    let with = |plan: &[Entry]| world.clone().plan(Plan([&staying, plan].concat()));
+    let with = |plan: &[Entry]| world.clone().replaying(Plan([&staying, plan].concat()));
     let world = with(&smallest(others, RUNS_MAX, |plan| is_alike(&with(plan).run_once())));
     // A `Debug` or a log with side effects can change the run.
     let worlds = [world.clone().with_story(), world.keep_lines()];

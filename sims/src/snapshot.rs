@@ -30,10 +30,11 @@ impl Snapshot<'_> {
     }
 
     /// Returns the committed states and the stored mail of a kind of durable actors, from
-    /// [`Host::store`](crate::Host::store).
+    /// [`Host::store`](crate::Host::store) or from a file of SQLite. The latter needs the feature `app`.
+    /// [`check`](crate::check()) fails if no seed has either of them.
     ///
     /// # Panics
-    /// Panics for a history of real processes, which have no simulated store.
+    /// Panics if several files have the kind, and for a history of real processes, which have no simulated store.
     #[must_use]
     pub fn durable<A: Durable>(&self) -> Committed<A> {
         self.shared.expect("only a simulated world has a store").store().committed()

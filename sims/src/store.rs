@@ -3,6 +3,8 @@
 mod bugs;
 mod committed;
 mod data;
+mod files;
+mod probe;
 mod queues;
 mod server;
 
@@ -20,8 +22,9 @@ use umbel_durable::{Store, StoreError, Which};
 
 pub use self::committed::{Committed, StoredMail};
 use self::data::Data;
-pub(crate) use self::server::Server;
-use self::server::{Access, Call};
+pub(crate) use self::probe::SqlProbe;
+use self::server::Call;
+pub(crate) use self::server::{Access, Server};
 use crate::machine::MachineClock;
 use crate::network::Place;
 use crate::process_fault::Point;

@@ -6,6 +6,9 @@ use crate::chance::Chance;
 
 /// A fault of the [store](crate::Host::store) of durable actors. Machines are numbered from 0. Times are
 /// in milliseconds of the world's clock.
+///
+/// With the feature `app`, the faults that a test asks for also strike each file of SQLite, including the program's
+/// own SQL. A statement then fails as interrupted, and a commit with an unknown outcome as an error of the disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -44,7 +47,7 @@ pub enum StoreFault {
         /// The duration.
         ms: u64,
     },
-    /// A third of the calls fail with an unknown outcome, and take effect afterwards.
+    /// A third of the calls fail with an unknown outcome, and take effect afterwards. On SQLite they take effect at once.
     #[serde(rename = "store_delays")]
     Delays {
         /// The longest time from the failure to the effect.
@@ -53,7 +56,7 @@ pub enum StoreFault {
         ms: u64,
     },
     /// The store returns to an earlier moment, as after a failover to a standby that lags. This fault
-    /// is never drawn, because it undoes turns that were answered.
+    /// is never drawn, because it undoes turns that were answered. It fails a run on SQLite.
     #[serde(rename = "store_restored")]
     Restored {
         /// The age of the backup.

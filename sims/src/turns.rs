@@ -20,6 +20,7 @@ pub(crate) use self::scheduler::Scheduler;
 pub(crate) use self::story::{CALL, HTTP, LOG, SUSPECT};
 use crate::process_fault::Point;
 use crate::shared::Shared;
+use crate::store::SqlProbe;
 
 /// The number of all turns of Umbel's own actors. They are reordered, but neither stalled nor recorded.
 const INTERNAL: u64 = u64::MAX;
@@ -73,6 +74,17 @@ impl Turns {
         if let Some(line) = self.http_line(bytes) {
             let text = format!("to m{to}: {line}");
             self.history.http.push(history::Event { at: self.now, machine, text });
+        }
+    }
+
+    /// Records the fault of a statement of SQL.
+    #[cfg(feature = "app")]
+    pub(crate) fn statement_fails(&mut self, machine: usize, how: &str, sql: &str) {
+        if self.history.has_texts {
+            let words: Vec<_> = sql.split_whitespace().collect();
+            let text = story::one_line(&format!("SQLite {how}: {}", words.join(" ")));
+            self.history.logs.push(history::Event { at: self.now, machine, text });
+            self.history.causes_of_repeats.push(self.now);
         }
     }
 
@@ -134,8 +146,7 @@ impl Simulator for Observer {
     }
 
     fn database_probe(&self, file: Option<&Path>) -> Box<dyn Any> {
-        let machine = self.0.turns().machine;
-        Box::new(self.0.store().data.feeds.of_file(file).probe(machine))
+        Box::new(SqlProbe::open(&self.0, file))
     }
 
     fn enter(&self, turn: u64, waker: &Waker) -> bool {

@@ -60,6 +60,10 @@ pub struct World {
     store_faults: usize,
     /// The faults that replace all others.
     plan: Option<Plan>,
+    /// True if that plan repeats drawn faults, and the test has asked for none of the store.
+    spares_files: bool,
+    /// The number of the machines that run an application.
+    apps: usize,
     /// The step of the world's clock, a divisor of 100 ms. A packet arrives in a later step than it was
     /// sent in, so within a step no machine depends on another. A longer step is a slower network.
     pub(crate) step: Duration,
@@ -108,6 +112,8 @@ impl World {
             network_faults: 0,
             store_faults: 0,
             plan: None,
+            spares_files: false,
+            apps: 0,
             step: Duration::from_millis(1),
             lasts: Duration::from_secs(10),
             settles_within: Duration::from_secs(40),
@@ -258,7 +264,7 @@ impl World {
     }
 
     /// Sets the number of [`StoreFault`](crate::StoreFault)s that are drawn from the seed, in addition to
-    /// [`World::faults`]. They affect [`Host::store`]. Default: none.
+    /// [`World::faults`]. They affect [`Host::store`], and with the feature `app` each file of SQLite. Default: none.
     pub fn store_faults(mut self, count: usize) -> Self {
         (self.store_faults, self.plan, self.explores) = (count, None, false);
         self

@@ -119,7 +119,7 @@ pub mod __private {
     pub use crate::kinds::OwnedKind;
     pub use crate::limits::reason;
     pub use crate::probe::{
-        Cause, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
+        Cause, DatabaseProbe, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
     };
     pub use crate::publication::Publication;
     pub use crate::request::{Caller, Outcome};

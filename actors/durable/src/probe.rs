@@ -4,6 +4,8 @@ mod feeds;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 pub use self::feeds::{FeedProbe, Origin, ReaderProbe, observed};
 use crate::DurableError;
 use crate::request::Request;
@@ -17,6 +19,18 @@ pub trait Probe: Send + Sync {
     /// Returns whether a safeguard is left out, to show that the invariants notice it. Only a build with
     /// the feature `mutants` asks.
     fn omits(&self, safeguard: Safeguard) -> bool;
+}
+
+/// An observer of one process's use of a real database.
+pub trait DatabaseProbe: Send + Sync {
+    /// Returns the observer of its events.
+    fn feeds(&self) -> Arc<dyn FeedProbe>;
+
+    /// Waits before a commit of these turns is sent. The process may be interrupted meanwhile.
+    fn commits(&self, turns: &[u64]) -> BoxFuture<'_, ()>;
+
+    /// Waits before the caller learns that the commit is written. The process may be interrupted meanwhile.
+    fn committed(&self, turns: &[u64]) -> BoxFuture<'_, ()>;
 }
 
 /// The reason for a turn.

@@ -6,11 +6,17 @@ use crate::assertions::Conditions;
 use crate::run::Seen;
 use crate::turns::Coverage;
 
+const NO_STORE: &str = "the world has seen no database: use `Host::store`, or a file of SQLite with the feature \
+                        `app` of umbel-sims";
+
 /// The parts of a program that its seeds have exercised.
 #[derive(Default)]
 pub(super) struct Summary {
     seeds: u64,
     late_starts: u64,
+    /// The best values of all seeds, which are described in [`Seen`].
+    has_states: Option<bool>,
+    has_store_faults: Option<bool>,
     coverage: Coverage,
     refused: Option<String>,
     conditions: Conditions,
@@ -22,6 +28,8 @@ impl Summary {
     pub(super) fn add(&mut self, seen: Seen) {
         self.seeds += 1;
         self.late_starts += u64::from(seen.starts_late);
+        self.has_states = self.has_states.max(seen.has_states);
+        self.has_store_faults = self.has_store_faults.max(seen.has_store_faults);
         seen.history.add_to(&mut self.coverage);
         self.refused = self.refused.take().into_iter().chain(seen.history.refused).min();
         for (name, has_held) in seen.conditions {
@@ -41,6 +49,14 @@ impl Summary {
     pub(super) fn verdict(&self) -> Result<String, String> {
         if self.late_starts == self.seeds {
             return Err("FAIL: in each seed, the faults ended before the program had started: raise `World::lasts`".into());
+        }
+        for (is_met, demand) in [
+            (self.has_states, "reads `Snapshot::durable`"),
+            (self.has_store_faults, "asks for faults of the store"),
+        ] {
+            if is_met == Some(false) {
+                return Err(format!("FAIL: the test {demand}, but {NO_STORE}"));
+            }
         }
         let Coverage { known, ran, interrupted, idle_runs } = &self.coverage;
         let conditions = |has_held| {

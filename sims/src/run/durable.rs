@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{LOOK, Run};
+use super::{LOOK, Run, Seen};
 use crate::invariants::{FEEDS_CATCH_UP, FEEDS_EXACT, disagreement};
+use crate::plan::AnyFault;
 use crate::process_fault::Point;
 use crate::standing::Standing;
 use crate::store::wall_ms;
+use crate::store_fault::StoreFault;
 
 impl Run<'_> {
     /// Lets the store carry out its calls, and checks the user's invariants after each commit.
@@ -22,6 +24,42 @@ impl Run<'_> {
             }
         }
         self.interrupt();
+    }
+
+    /// Checks the user's invariants if SQLite has more commits than these. Each takes a step, for its sync.
+    pub(super) fn judge_commits_since(&mut self, commits: u64) {
+        let has_committed = {
+            let files = &self.shared.store().files;
+            files.commits > commits && files.have_store()
+        };
+        if has_committed && !self.world.checks.is_empty() && self.judge.violations().is_empty() {
+            self.judge.committed(self.now, &self.standings(), &self.shared);
+        }
+    }
+
+    /// Fails a run whose plan restores a database that the world cannot restore.
+    pub(super) fn refuse_restore_of_files(&mut self) {
+        let is_restore = |it: &AnyFault| matches!(it, AnyFault::Store(StoreFault::Restored { .. }));
+        if self.uses_only_files() && self.plan.faults().any(|(_, it)| is_restore(it)) {
+            self.report("faults", "a file of SQLite cannot be restored: use `Host::store`".into());
+        }
+    }
+
+    /// Notes whether the states and the faults that the test has asked for have had a database.
+    pub(super) fn note_use_of_store(&mut self, seen: &mut Seen) {
+        let asks_faults = self.world.asks_store_faults();
+        if self.uses_only_files() && !asks_faults {
+            // These have struck nothing, but would in a test that lists the plan.
+            self.plan.remove_store_faults();
+        }
+        let store = self.shared.store();
+        seen.has_states = store.is_read.then(|| store.is_called() || store.files.have_store());
+        seen.has_store_faults = asks_faults.then(|| store.is_called() || store.files.are_used);
+    }
+
+    fn uses_only_files(&self) -> bool {
+        let store = self.shared.store();
+        store.files.are_used && !store.is_called()
     }
 
     /// Checks the stored mail, once in each [`LOOK`].

@@ -38,9 +38,33 @@ pub struct StoredMail {
     pub is_dead: bool,
 }
 
+/// The rows of a kind, whose states are not decoded.
+#[derive(Clone, Default)]
+pub(super) struct Rows {
+    pub(super) states: Vec<(Arc<str>, State)>,
+    pub(super) mail: Vec<StoredMail>,
+}
+
 impl Server {
-    pub(crate) fn committed<A: Durable>(&self) -> Committed<A> {
-        let tables = self.data.tables();
+    pub(crate) fn committed<A: Durable>(&mut self) -> Committed<A> {
+        self.is_read = true;
+        let of_file =
+            if self.claimants.contains_key(A::KIND) { None } else { self.files.rows(A::KIND) };
+        let Rows { states, mail } =
+            of_file.unwrap_or_else(|| Rows::of(self.data.tables(), A::KIND));
+        let mut all = Committed { states: BTreeMap::new(), unreadable: Vec::new(), mail };
+        for (key, state) in states {
+            match decode(&state) {
+                Some(actor) => _ = all.states.insert(key.to_string(), actor),
+                None => all.unreadable.push(key.to_string()),
+            }
+        }
+        all
+    }
+}
+
+impl Rows {
+    fn of(tables: &Tables, kind: &str) -> Self {
         let stored = |Waiting { mail, .. }| StoredMail {
             key: mail.key.to_string(),
             message: serde_json::from_str(&mail.message).unwrap_or_default(),
@@ -48,18 +72,10 @@ impl Server {
             attempts: mail.attempts,
             is_dead: mail.due == NEVER,
         };
-        let mail = all_mail(tables, A::KIND).into_iter().map(stored).collect();
-        let mut all = Committed { states: BTreeMap::new(), unreadable: Vec::new(), mail };
         let page = |last: Option<&(Arc<str>, State)>| {
-            tables.states(A::KIND, last.map(|(key, _)| &**key), usize::MAX)
+            tables.states(kind, last.map(|(key, _)| &**key), usize::MAX)
         };
-        for (key, state) in pages(page) {
-            match decode(&state) {
-                Some(actor) => _ = all.states.insert(key.to_string(), actor),
-                None => all.unreadable.push(key.to_string()),
-            }
-        }
-        all
+        Self { states: pages(page), mail: all_mail(tables, kind).into_iter().map(stored).collect() }
     }
 }
 

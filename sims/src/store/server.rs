@@ -9,6 +9,7 @@ use umbel_durable::StoreError::{self, Unavailable, Unknown};
 use umbel_durable::store::Overlap;
 
 use super::data::{Backup, Data};
+use super::files::Files;
 use crate::chance::Chance;
 use crate::mutant::Mutant;
 use crate::network::{Network, Place};
@@ -38,6 +39,9 @@ pub(crate) struct Server {
     seed: u64,
     now: Duration,
     pub(crate) data: Data,
+    pub(crate) files: Files,
+    /// True if an invariant has asked for durable states.
+    pub(crate) is_read: bool,
     /// The machines that have ever claimed a shard of each kind.
     pub(crate) claimants: BTreeMap<String, BTreeSet<usize>>,
     /// The calls and answers in transit, by the time of their arrival and then in order.
@@ -62,7 +66,7 @@ pub(super) struct Call {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Access {
+pub(crate) enum Access {
     Read,
     Write,
 }
@@ -87,6 +91,8 @@ impl Server {
             seed,
             now,
             data: Data::new(mutant),
+            files: Files::default(),
+            is_read: false,
             claimants,
             transit,
             sent,
@@ -95,6 +101,11 @@ impl Server {
             faults,
             backups,
         }
+    }
+
+    /// Returns whether a program has called the simulated store.
+    pub(crate) fn is_called(&self) -> bool {
+        self.sent > 0
     }
 
     /// Returns the calls that may overlap. Some seeds stand for a busy PostgreSQL, some for SQLite, and some for a store of a user.
@@ -157,7 +168,7 @@ impl Server {
             match next.remove_entry() {
                 ((at, _), Packet::Call(call, caller)) => self.serve(at, call, caller, network),
                 (_, Packet::Answer(machine, caller, answer)) => {
-                    let is_lost = answer.is_ok() && (self.is_down() || self.is_cut(machine));
+                    let is_lost = answer.is_ok() && self.refusal(machine, Access::Read).is_some();
                     // The caller may have died or given up.
                     let _ = caller.send(if is_lost { Err(broken()) } else { answer });
                 }
@@ -169,11 +180,7 @@ impl Server {
     pub(super) fn send(&mut self, call: Call, caller: oneshot::Sender<Answer>) {
         let machine = call.place.machine;
         let at = self.now + self.way(machine);
-        let delay = self.faults.iter().find_map(|(fault, _)| match fault {
-            StoreFault::Delays { by_ms, .. } => Some(Duration::from_millis(*by_ms)),
-            _ => None,
-        });
-        match delay.filter(|_| self.chance(machine).one_in(3)) {
+        match self.delay_max(machine) {
             Some(most) => {
                 self.post(at, Packet::Answer(machine, caller, Err(broken())));
                 let delay = self.chance(machine).between(Duration::ZERO, most);
@@ -191,17 +198,12 @@ impl Server {
         network: &mut Network,
     ) {
         let mut way = self.way(machine);
-        let mut answer = if self.is_cut(machine) {
-            way = GIVES_UP;
-            Err(Unknown("the call has timed out".into()))
-        } else if self.is_down() {
-            Err(Unavailable("the connection was refused".into()))
-        } else if access == Access::Write
-            && self.has(|it| matches!(it, StoreFault::ReadOnly { .. }))
-        {
-            Err(Unavailable("it is read-only".into()))
-        } else {
-            effect(&mut self.data)
+        let mut answer = match self.refusal(machine, access) {
+            Some((delay, why)) => {
+                way = delay.unwrap_or(way);
+                Err(why)
+            }
+            None => effect(&mut self.data),
         };
         let late = if caller.is_none() { " after its caller has given up" } else { "" };
         match &answer {
@@ -209,8 +211,7 @@ impl Server {
             Ok(_) => network.note(format_args!("m{machine} store: {name}{late}")),
             Err(why) => network.note(format_args!("m{machine} store: {name}{late}: {why}")),
         }
-        let loses = self.has(|it| matches!(it, StoreFault::LosesAnswers { .. }));
-        if loses && self.chance(machine).one_in(2) {
+        if self.loses_answer(machine) {
             network.note(format_args!("m{machine} store: the answer to {name} is lost"));
             answer = Err(broken());
         }
@@ -226,12 +227,8 @@ impl Server {
 
     /// Draws the time of a call or of an answer. On average, each has half of a slow store's extra time.
     fn way(&mut self, machine: usize) -> Duration {
-        let extra = self.faults.iter().map(|(fault, _)| match fault {
-            StoreFault::Slow { extra_ms, .. } => Duration::from_millis(*extra_ms),
-            _ => Duration::ZERO,
-        });
-        let is_uneven = self.is_uneven;
-        let (extra, chance) = (extra.max().unwrap_or_default(), self.chance(machine));
+        let (is_uneven, extra) = (self.is_uneven, self.extra_time());
+        let chance = self.chance(machine);
         let most = if chance.one_in(16) { LONG_WAY } else { WAY };
         let most = if is_uneven && chance.one_in(6) { UNEVEN_WAY } else { most };
         chance.between(Duration::from_micros(100), most + extra)
@@ -246,12 +243,47 @@ impl Server {
         self.faults.iter().any(|(fault, _)| is_it(fault))
     }
 
-    fn is_down(&self) -> bool {
-        self.has(|it| matches!(it, StoreFault::Down { .. }))
+    /// Returns the error of a call that a fault keeps from taking effect, with its delay if that is not the usual one.
+    pub(crate) fn refusal(
+        &self,
+        machine: usize,
+        access: Access,
+    ) -> Option<(Option<Duration>, StoreError)> {
+        if self.has(|it| it.machine() == Some(machine)) {
+            Some((Some(GIVES_UP), Unknown("the call has timed out".into())))
+        } else if self.has(|it| matches!(it, StoreFault::Down { .. })) {
+            Some((None, Unavailable("the connection was refused".into())))
+        } else if access == Access::Write
+            && self.has(|it| matches!(it, StoreFault::ReadOnly { .. }))
+        {
+            Some((None, Unavailable("it is read-only".into())))
+        } else {
+            None
+        }
     }
 
-    fn is_cut(&self, machine: usize) -> bool {
-        self.has(|it| it.machine() == Some(machine))
+    /// Returns the additional time of each call.
+    pub(crate) fn extra_time(&self) -> Duration {
+        let extra = self.faults.iter().filter_map(|(fault, _)| match fault {
+            StoreFault::Slow { extra_ms, .. } => Some(Duration::from_millis(*extra_ms)),
+            _ => None,
+        });
+        extra.max().unwrap_or_default()
+    }
+
+    /// Draws whether a call fails after its effect.
+    pub(crate) fn loses_answer(&mut self, machine: usize) -> bool {
+        self.has(|it| matches!(it, StoreFault::LosesAnswers { .. }))
+            && self.chance(machine).one_in(2)
+    }
+
+    /// Draws whether a call fails before its effect. Returns the longest time between the two.
+    pub(crate) fn delay_max(&mut self, machine: usize) -> Option<Duration> {
+        let delay = self.faults.iter().find_map(|(fault, _)| match fault {
+            StoreFault::Delays { by_ms, .. } => Some(Duration::from_millis(*by_ms)),
+            _ => None,
+        });
+        delay.filter(|_| self.chance(machine).one_in(3))
     }
 }
 

@@ -9,12 +9,17 @@ use crate::host::Host;
 impl World {
     /// Adds machines that run an application as one cluster: see [`Host::app`]. Needs the feature `app`.
     ///
-    /// `app` is called again after each end of a process. The database is a real file of SQLite, which no
-    /// [`StoreFault`](crate::StoreFault) affects.
+    /// `app` is called again after each end of a process. The database is a real file of SQLite. It fails only if
+    /// the test asks for that, by [`World::store_faults`] or in a [plan](World::plan).
     ///
     /// # Panics
     /// Panics if there would be more machines than [`MACHINES_MAX`](crate::MACHINES_MAX).
-    pub fn apps(self, count: usize, app: impl Fn() -> AppBuilder + Send + Sync + 'static) -> Self {
+    pub fn apps(
+        mut self,
+        count: usize,
+        app: impl Fn() -> AppBuilder + Send + Sync + 'static,
+    ) -> Self {
+        self.apps += count;
         self.nodes(count, move |host| start(host, app()))
     }
 

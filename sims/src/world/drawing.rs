@@ -52,6 +52,9 @@ impl World {
             let chance = Chance::of(self.seed, &[u64::MAX - 3]);
             plan = theme::explore(chance, plan, nodes, self.lasts.as_millis() as u64);
         }
+        if self.apps == nodes && !self.asks_store_faults() {
+            plan.remove_store_faults();
+        }
         let mut chance = Chance::of(self.seed, &[u64::MAX - 1]);
         plan.0.extend((0..self.network_faults).take_while(|_| nodes > 1).map(|_| Entry {
             at_ms: chance.below(self.lasts.as_millis() as usize) as u64,
@@ -91,7 +94,18 @@ impl World {
                 }
             }
         }
-        self.plan(plan)
+        self.replaying(plan)
+    }
+
+    /// Returns whether the test has asked for faults of the store. Those that a seed draws by default spare SQLite.
+    pub(crate) fn asks_store_faults(&self) -> bool {
+        let Some(plan) = &self.plan else { return self.store_faults > 0 };
+        !self.spares_files && plan.faults().any(|(_, it)| matches!(it, AnyFault::Store(_)))
+    }
+
+    /// Returns the world with a plan from one of its runs, whose faults strike as they did there.
+    pub(crate) fn replaying(self, plan: Plan) -> Self {
+        Self { spares_files: !self.asks_store_faults(), plan: Some(plan), ..self }
     }
 
     /// Draws the operations of [`World::upgrade_to`]. Each version gets some time to write its data.
@@ -134,7 +148,7 @@ impl World {
         let has_faults =
             self.faults != Faults::Random(0) || self.network_faults + self.store_faults > 0;
         (self.draws_faults() && (has_faults || is_schedule) && !plan.0.iter().any(lacks_version))
-            .then(|| self.plan(plan))
+            .then(|| self.replaying(plan))
             .filter(|it| it.admits().is_ok())
     }
 }

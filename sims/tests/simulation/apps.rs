@@ -59,6 +59,14 @@ fn applications_count_each_request_once_under_faults() {
 }
 
 #[test]
+fn applications_count_each_request_once_while_their_database_fails() {
+    check(|world| {
+        let world = world.apps(3, counter).store_faults(4);
+        world.workload(|host, _| count(host)).seeds(umbel_testkit::size(1, 10))
+    });
+}
+
+#[test]
 fn an_application_leaves_cleanly_for_its_upgrade() {
     check(|world| {
         let world = world.apps(3, counter).upgrade_apps_to(|| counter().version("2"));

@@ -54,6 +54,10 @@ mod servers;
 mod sigint;
 mod sockets;
 mod sql;
+#[cfg(feature = "app")]
+mod sqlite_faults;
+#[cfg(feature = "app")]
+mod sqlite_states;
 mod store;
 #[cfg(feature = "app")]
 mod stored_events;

@@ -124,7 +124,7 @@ impl Store for SqlStore {
     }
 
     fn feed_probe(&self) -> Option<Arc<dyn FeedProbe>> {
-        self.observer().cloned()
+        self.observer()
     }
 
     fn dedicated(&self) -> Option<Box<dyn Store>> {
@@ -162,10 +162,14 @@ impl Store for SqlStore {
                 committed.map_err(|why| self.commit_failure(why))
             }),
             None => Box::pin(async move {
+                if let Some(probe) = self.database_probe() {
+                    probe.commits(&commit.turns).await;
+                }
                 let committed = sqlite::commit(self.target(), commit, has_meta).await;
                 let committed = committed.map_err(|why| self.commit_failure(why))?;
-                if let Some(probe) = self.observer() {
-                    probe.stored(commit.kind, &commit.events);
+                if let Some(probe) = self.database_probe() {
+                    probe.feeds().stored(commit.kind, &commit.events);
+                    probe.committed(&commit.turns).await;
                 }
                 Ok(committed)
             }),

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use umbel_actors::__private::simulation::{database_probe, is_simulated};
 use umbel_actors::Traces;
 use umbel_database::{Database, DatabaseKind, Migration};
-use umbel_durable::__private::FeedProbe;
+use umbel_durable::__private::{DatabaseProbe, FeedProbe};
 use umbel_durable::store::{Deployment, Read};
 use umbel_durable::{Store, StoreError};
 
@@ -83,7 +83,7 @@ struct Inner {
     additions: Option<Additions>,
     identity: i64,
     searches: Searches,
-    feed_probe: Option<Arc<dyn FeedProbe>>,
+    probe: Option<Arc<dyn DatabaseProbe>>,
     traces: OnceLock<Arc<dyn Traces>>,
     /// `None` on SQLite.
     postgres: Option<Postgres>,
@@ -138,7 +138,7 @@ impl SqlStore {
             let identity = identity::of(&database).await?;
             let probe = database_probe(database.url().path()).filter(|_| postgres.is_none());
             let store = Self(Arc::new(Inner {
-                feed_probe: probe.and_then(|it| it.downcast_ref().cloned()),
+                probe: probe.and_then(|it| it.downcast_ref().cloned()),
                 pools: Pools::new(database),
                 additions,
                 identity,
@@ -197,7 +197,7 @@ impl SqlStore {
             pools: Pools::only(database),
             additions: None,
             identity: self.0.identity,
-            feed_probe: self.0.feed_probe.clone(),
+            probe: self.0.probe.clone(),
             searches: Searches::default(),
             traces: OnceLock::new(),
             postgres,
@@ -215,8 +215,12 @@ impl SqlStore {
         &self.0.traces
     }
 
-    pub(crate) fn observer(&self) -> Option<&Arc<dyn FeedProbe>> {
-        self.0.feed_probe.as_ref()
+    pub(crate) fn database_probe(&self) -> Option<&dyn DatabaseProbe> {
+        self.0.probe.as_deref()
+    }
+
+    pub(crate) fn observer(&self) -> Option<Arc<dyn FeedProbe>> {
+        self.database_probe().map(DatabaseProbe::feeds)
     }
 
     pub(crate) fn pools(&self) -> &Pools {

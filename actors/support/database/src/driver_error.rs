@@ -68,8 +68,11 @@ pub(crate) fn is_unavailable(why: &sqlx::Error) -> bool {
     // A lost connection, a read-only server, an idle transaction, a conflict, a deadlock, a lack of
     // resources, a lock's timeout, and a cancellation or shutdown.
     const STATES: [&str; 8] = ["08", "25006", "25P03", "40001", "40P01", "53", "55P03", "57"];
+    // `SQLITE_INTERRUPT`, which is a cancellation too.
+    const INTERRUPTED: u32 = 9;
     is_broken(why)
         || is_locked(why)
+        || sqlite_code(why) == Some(INTERRUPTED)
         || state(why).is_some_and(|state| STATES.iter().any(|it| state.starts_with(it)))
 }
 
