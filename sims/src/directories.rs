@@ -23,6 +23,12 @@ impl Directories {
         path
     }
 
+    /// Removes the name of the run's directory from a text, because it differs between two runs of a seed.
+    pub(crate) fn hide(&self, text: &str) -> String {
+        let root = self.0.as_ref().and_then(|it| it.path().to_str());
+        root.map_or(text.to_owned(), |root| text.replace(root, "…"))
+    }
+
     pub(crate) fn erase(&mut self, machine: usize) {
         if self.0.is_some() {
             fs::remove_dir_all(self.of(Some(machine))).expect("a machine's files can be removed");

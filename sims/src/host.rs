@@ -17,7 +17,7 @@ use crate::disk::SimStorage;
 use crate::fleet::{LEASES_KEPT, LEAVES_CLEAN};
 use crate::machine::MachineClock;
 use crate::mutant::Mutant;
-use crate::network::{Place, SimTransport};
+use crate::network::{Place, Port, SimTransport};
 use crate::record::Record;
 use crate::shared::Shared;
 use crate::store::SimStore;
@@ -202,6 +202,15 @@ impl Host {
     pub(crate) fn is_disturbed(&self) -> bool {
         let fleet = self.shared.fleet();
         fleet.is_disturbed || fleet.was_busy
+    }
+
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.shared
+    }
+
+    /// Opens a port for all machines, without a socket.
+    pub(crate) fn listen(&self, port: u16) -> Port {
+        Port::open(self.shared.clone(), self.place, format!("10.0.0.{}:{port}", self.number()))
     }
 
     /// Returns the bug that is planted in this world.

@@ -180,6 +180,12 @@ impl Drop for Entered {
     }
 }
 
+/// Runs `work` with the real sockets and files, also within a simulated process.
+pub(crate) fn unsimulated<R>(work: impl FnOnce() -> R) -> R {
+    let _entered = Entered(set_caller(None));
+    work()
+}
+
 fn set_caller(caller: Option<Caller>) -> Option<Caller> {
     CONTEXT.with(|it| it.caller.replace(caller))
 }

@@ -86,6 +86,16 @@ mod network_fault;
 mod operation;
 mod outcome;
 mod plan;
+#[cfg_attr(
+    not(all(
+        target_os = "linux",
+        target_env = "gnu",
+        target_pointer_width = "64",
+        not(target_feature = "crt-static")
+    )),
+    path = "postgres/absent.rs"
+)]
+mod postgres;
 mod process_fault;
 mod progress;
 mod record;

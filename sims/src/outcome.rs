@@ -9,7 +9,7 @@ use crate::decisions::Decisions;
 use crate::fault::Planned;
 use crate::plan::Plan;
 use crate::trace::Trace;
-use crate::turns::{CALL, HTTP, LOG, SUSPECT};
+use crate::turns::{CALL, HTTP, LOG, SQL, SUSPECT};
 use crate::twice::SAME_EVERY_TIME;
 
 /// A violation of an invariant.
@@ -101,7 +101,7 @@ impl Outcome {
             })
             .filter(|line| {
                 let kind =
-                    line.split_whitespace().nth(2).filter(|it| [CALL, HTTP, LOG].contains(it));
+                    line.split_whitespace().nth(2).filter(|it| [CALL, HTTP, LOG, SQL].contains(it));
                 let told = told.entry((machine(line), kind)).or_default();
                 *told += 1;
                 *told <= if kind == Some(LOG) { LAST_LINES / 2 } else { LAST_LINES }

@@ -32,11 +32,12 @@ use crate::mutant::Mutant;
 use crate::network::Network;
 use crate::outcome::Outcome;
 use crate::plan::{AnyFault, Plan};
+use crate::postgres::Backends;
 use crate::progress::Progress;
 use crate::shared::Shared;
 use crate::sqlite;
 use crate::standing::Standing;
-use crate::store::Server;
+use crate::store::{Databases, Server};
 use crate::turns::{History, Observer, Scheduler};
 use crate::world::{Workload, World};
 
@@ -87,12 +88,17 @@ pub(crate) struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    pub(crate) fn new(world: &'a World, runtimes: &'a mut Runtimes, progress: Progress) -> Self {
+    pub(crate) fn new(
+        world: &'a World,
+        runtimes: &'a mut Runtimes,
+        progress: Progress,
+        postgres: Option<Backends>,
+    ) -> Self {
         let plan = world.all_planned();
         let machines = world.programs.len() + world.clients.len() + world.outside.len();
         let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
         let mut store = Server::new(world.seed, &plan, world.mutant);
-        store.files.have_faults = world.asks_store_faults();
+        store.databases = Databases::new(world.asks_store_faults(), postgres);
         let shared = Shared::new(network, store, world.mutant);
         shared.plan().clone_from(&plan);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
@@ -299,13 +305,14 @@ impl<'a> Run<'a> {
         let (now, end) = (self.now, self.now + self.world.step);
         for number in 0..self.machines.len() {
             self.progress.begins(self.now, number);
-            let commits = self.shared.store().files.commits;
+            let commits = self.shared.store().databases.commits();
             if self.on(number, |it| it.work(now, end)) {
                 self.on(number, Machine::exit);
                 let down = self.leaving.remove(&number).unwrap_or_default();
                 self.restarts.insert((end + down, number));
             }
             if let Some(why) = self.machines[number].take_failure() {
+                let why = self.shared.directories().hide(&why);
                 if let Some(name) = self.outside(number) {
                     self.report("workload", format!("the service {name} has ended: {why}"));
                 }

@@ -30,11 +30,11 @@ impl Snapshot<'_> {
     }
 
     /// Returns the committed states and the stored mail of a kind of durable actors, from
-    /// [`Host::store`](crate::Host::store) or from a file of SQLite. The latter needs the feature `app`.
-    /// [`check`](crate::check()) fails if no seed has either of them.
+    /// [`Host::store`](crate::Host::store), [PostgreSQL](crate::World::postgres) or a file of SQLite. The last one
+    /// needs the feature `app`. [`check`](crate::check()) fails if no seed has any of them.
     ///
     /// # Panics
-    /// Panics if several files have the kind, and for a history of real processes, which have no simulated store.
+    /// Panics if several real databases have the kind, and for a history of real processes, which have no simulated store.
     #[must_use]
     pub fn durable<A: Durable>(&self) -> Committed<A> {
         self.shared.expect("only a simulated world has a store").store().committed()

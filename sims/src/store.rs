@@ -3,7 +3,7 @@
 mod bugs;
 mod committed;
 mod data;
-mod files;
+mod databases;
 mod probe;
 mod queues;
 mod server;
@@ -22,9 +22,10 @@ use umbel_durable::{Store, StoreError, Which};
 
 pub use self::committed::{Committed, StoredMail};
 use self::data::Data;
+pub(crate) use self::databases::Databases;
 pub(crate) use self::probe::SqlProbe;
 use self::server::Call;
-pub(crate) use self::server::{Access, Server};
+pub(crate) use self::server::{Access, Refusal, Server};
 use crate::machine::MachineClock;
 use crate::network::Place;
 use crate::process_fault::Point;

@@ -9,6 +9,9 @@ use crate::chance::Chance;
 ///
 /// With the feature `app`, the faults that a test asks for also strike each file of SQLite, including the program's
 /// own SQL. A statement then fails as interrupted, and a commit with an unknown outcome as an error of the disk.
+///
+/// In [PostgreSQL](crate::World::postgres), a call fails by the reset of its connection, and a cut stalls that.
+/// In both of these real databases, only commits have unknown outcomes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -47,7 +50,7 @@ pub enum StoreFault {
         /// The duration.
         ms: u64,
     },
-    /// A third of the calls fail with an unknown outcome, and take effect afterwards. On SQLite they take effect at once.
+    /// A third of the calls fail with an unknown outcome, and take effect afterwards. In a real database they take effect at once.
     #[serde(rename = "store_delays")]
     Delays {
         /// The longest time from the failure to the effect.
@@ -56,7 +59,7 @@ pub enum StoreFault {
         ms: u64,
     },
     /// The store returns to an earlier moment, as after a failover to a standby that lags. This fault
-    /// is never drawn, because it undoes turns that were answered. It fails a run on SQLite.
+    /// is never drawn, because it undoes turns that were answered. It fails a run with a real database.
     #[serde(rename = "store_restored")]
     Restored {
         /// The age of the backup.

@@ -7,17 +7,16 @@ mod story;
 
 use std::any::Any;
 use std::fmt::Display;
-use std::path::Path;
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use umbel_actors::__private::simulation::{About, Called, Simulator};
+use umbel_actors::__private::simulation::{About, Called, Simulator, Tables};
 
 pub(crate) use self::history::{Coverage, History};
 pub(crate) use self::scheduler::Scheduler;
-pub(crate) use self::story::{CALL, HTTP, LOG, SUSPECT};
+pub(crate) use self::story::{CALL, HTTP, LOG, SQL, SUSPECT};
 use crate::process_fault::Point;
 use crate::shared::Shared;
 use crate::store::SqlProbe;
@@ -77,14 +76,12 @@ impl Turns {
         }
     }
 
-    /// Records the fault of a statement of SQL.
-    #[cfg(feature = "app")]
-    pub(crate) fn statement_fails(&mut self, machine: usize, how: &str, sql: &str) {
+    /// Records a statement of SQL, or its error.
+    pub(crate) fn statement(&mut self, machine: usize, text: &str) {
         if self.history.has_texts {
-            let words: Vec<_> = sql.split_whitespace().collect();
-            let text = story::one_line(&format!("SQLite {how}: {}", words.join(" ")));
-            self.history.logs.push(history::Event { at: self.now, machine, text });
-            self.history.causes_of_repeats.push(self.now);
+            let words: Vec<_> = text.split_whitespace().collect();
+            let text = story::one_line(&words.join(" "));
+            self.history.statements.push(history::Event { at: self.now, machine, text });
         }
     }
 
@@ -145,8 +142,8 @@ impl Simulator for Observer {
             .map_or(INTERNAL, |machine| history.begin(about, machine, *now))
     }
 
-    fn database_probe(&self, file: Option<&Path>) -> Box<dyn Any> {
-        Box::new(SqlProbe::open(&self.0, file))
+    fn database_probe(&self, tables: &Tables) -> Box<dyn Any> {
+        Box::new(SqlProbe::open(&self.0, tables))
     }
 
     fn enter(&self, turn: u64, waker: &Waker) -> bool {

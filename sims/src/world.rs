@@ -4,6 +4,7 @@
 mod apps;
 mod drawing;
 mod outside;
+mod postgres;
 mod running;
 
 use std::collections::BTreeSet;
@@ -53,6 +54,7 @@ pub struct World {
     pub(crate) upgrades: Vec<Program>,
     /// The services outside the cluster, with their host names.
     pub(crate) outside: Vec<(String, Program)>,
+    pub(crate) has_postgres: bool,
     faults: Faults,
     /// True if drawn faults have a schedule, a theme and interruptions.
     explores: bool,
@@ -108,6 +110,7 @@ impl World {
             clients: Vec::new(),
             upgrades: Vec::new(),
             outside: Vec::new(),
+            has_postgres: false,
             faults: Faults::Random(4),
             network_faults: 0,
             store_faults: 0,
@@ -264,7 +267,8 @@ impl World {
     }
 
     /// Sets the number of [`StoreFault`](crate::StoreFault)s that are drawn from the seed, in addition to
-    /// [`World::faults`]. They affect [`Host::store`], and with the feature `app` each file of SQLite. Default: none.
+    /// [`World::faults`]. They affect [`Host::store`], [`World::postgres`], and with the feature `app` each file of
+    /// SQLite. Default: none.
     pub fn store_faults(mut self, count: usize) -> Self {
         (self.store_faults, self.plan, self.explores) = (count, None, false);
         self

@@ -19,13 +19,24 @@ pub fn is_simulated() -> bool {
     false
 }
 
-/// Returns a simulation's observer of a SQLite file, or of a new database in memory.
+/// The place of a store's tables.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tables {
+    /// A new database in memory.
+    Memory,
+    /// A file of SQLite.
+    File(std::path::PathBuf),
+    /// A schema of PostgreSQL, by its name in SQL.
+    Schema(String),
+}
+
+/// Returns a simulation's observer of a store.
 #[must_use]
-pub fn database_probe(file: Option<&std::path::Path>) -> Option<Box<dyn std::any::Any>> {
+pub fn database_probe(tables: &Tables) -> Option<Box<dyn std::any::Any>> {
     #[cfg(feature = "simulation")]
-    return Some(simulator()?.database_probe(file));
+    return Some(simulator()?.database_probe(tables));
     #[cfg(not(feature = "simulation"))]
-    file.and(None)
+    Some(tables).and(None)
 }
 
 /// The description of a turn that is about to begin.

@@ -144,7 +144,7 @@ impl Settings {
     /// Returns the configured HTTP server. For a development node, all interfaces mean loopback.
     fn http(&self) -> Option<HttpConfig> {
         let mut http = self.config.http.clone()?;
-        if let Place::Simulated(_) = self.place {
+        if let Place::Simulated { .. } = self.place {
             http.listen = self.default_http().remove(0);
         } else if self.deployment == Deployment::Development
             && let Some(port) = http.listen.strip_prefix("0.0.0.0:")
@@ -158,7 +158,7 @@ impl Settings {
     fn default_http(&self) -> Vec<String> {
         let loopback = |port: u16| format!("127.0.0.1:{port}");
         match (&self.place, self.deployment) {
-            (Place::Simulated(_), _) => vec!["0.0.0.0:8080".to_owned()],
+            (Place::Simulated { .. }, _) => vec!["0.0.0.0:8080".to_owned()],
             (Place::Isolated(_), _) => vec![loopback(0)],
             (Place::Process, Deployment::Development) => {
                 (8080..8100).chain([0]).map(loopback).collect()

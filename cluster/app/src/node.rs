@@ -59,10 +59,15 @@ impl AppBuilder {
         self
     }
 
-    /// Places the application on a simulated machine. All machines share `folder`.
+    /// Places the application on a simulated machine. All machines share `folder`, and the database at `postgres`.
     #[doc(hidden)]
-    pub fn simulated(mut self, node: NodeBuilder, folder: &Path) -> Self {
-        self.place = Place::Simulated(folder.to_owned());
+    pub fn simulated(
+        mut self,
+        node: NodeBuilder,
+        folder: &Path,
+        postgres: Option<&'static str>,
+    ) -> Self {
+        self.place = Place::Simulated { folder: folder.to_owned(), postgres };
         self.node.simulated = Some(node);
         self
     }

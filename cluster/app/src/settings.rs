@@ -41,9 +41,9 @@ pub(crate) enum Place {
     Process,
     /// A test, with this folder as its working directory.
     Isolated(PathBuf),
-    /// A simulated machine, with the folder that all machines share.
+    /// A simulated machine, with the folder that all machines share, and the URL of its world's PostgreSQL.
     #[cfg_attr(not(feature = "ownership"), expect(dead_code, reason = "a simulation needs nodes"))]
-    Simulated(PathBuf),
+    Simulated { folder: PathBuf, postgres: Option<&'static str> },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Settings {
         let app = config.app.clone().unwrap_or_default();
         let cluster = config.cluster.clone().unwrap_or_default();
         let deployment = match (app.mode, &place) {
-            (_, Place::Simulated(_)) => Deployment::Cluster,
+            (_, Place::Simulated { .. }) => Deployment::Cluster,
             (Some(Mode::Development), _) => Deployment::Development,
             _ if cluster.certificates.is_some() || cluster.secret.is_some() => Deployment::Cluster,
             (Some(_), _) => Deployment::Alone,
@@ -157,7 +157,7 @@ impl Settings {
     pub(crate) fn path(&self, path: impl AsRef<Path>) -> PathBuf {
         match &self.place {
             Place::Process => path.as_ref().to_owned(),
-            Place::Isolated(folder) | Place::Simulated(folder) => folder.join(path),
+            Place::Isolated(folder) | Place::Simulated { folder, .. } => folder.join(path),
         }
     }
 

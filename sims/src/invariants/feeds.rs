@@ -4,10 +4,10 @@ mod database;
 mod reader;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use umbel_actors::__private::simulation::Tables;
 use umbel_durable::__private::{FeedProbe, Origin, ReaderProbe};
 use umbel_durable::store::{EventRow, Sweep};
 
@@ -22,9 +22,9 @@ pub(crate) const FEEDS_CATCH_UP: &str = "feeds-catch-up";
 #[derive(Default)]
 pub(crate) struct Feeds {
     pub(crate) of_store: Source,
-    /// Each SQLite database, in the order in which they were opened.
-    of_sqlite: Vec<Source>,
-    files: BTreeMap<PathBuf, Source>,
+    /// Each real database, in the order in which they were opened.
+    of_sql: Vec<Source>,
+    shared: BTreeMap<Tables, Source>,
 }
 
 /// One database, and the readers of its events.
@@ -40,14 +40,14 @@ pub(crate) struct Source {
 pub(crate) struct Lag(Weak<Mutex<Reader>>, u64);
 
 impl Feeds {
-    /// Returns a SQLite file, or a new database in memory.
-    pub(crate) fn of_file(&mut self, file: Option<&Path>) -> Source {
-        if let Some(known) = file.and_then(|it| self.files.get(it)) {
+    /// Returns a real database. Each one in memory is new.
+    pub(crate) fn of(&mut self, tables: &Tables) -> Source {
+        if let Some(known) = self.shared.get(tables).filter(|_| *tables != Tables::Memory) {
             return known.clone();
         }
         let source = Source::default();
-        self.of_sqlite.push(source.clone());
-        self.files.extend(file.map(|it| (it.to_owned(), source.clone())));
+        self.of_sql.push(source.clone());
+        self.shared.insert(tables.clone(), source.clone());
         source
     }
 
@@ -76,7 +76,7 @@ impl Feeds {
     }
 
     fn sources(&self) -> impl Iterator<Item = &Source> {
-        [&self.of_store].into_iter().chain(&self.of_sqlite)
+        [&self.of_store].into_iter().chain(&self.of_sql)
     }
 }
 

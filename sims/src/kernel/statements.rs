@@ -33,7 +33,7 @@ impl Caller {
     /// Takes the time of a statement. Returns `false` if it has to fail.
     pub(crate) fn runs(&self, statement: &Statement<'_>) -> bool {
         let Kernel { shared, place, .. } = &*self.kernel;
-        shared.store().files.are_used = true;
+        shared.store().databases.are_used = true;
         if !self.meets_faults() || !statement.can_fail() {
             return true;
         }
@@ -42,22 +42,22 @@ impl Caller {
             self.wait_during_faults(extra);
         }
         let refusal = shared.store().refusal(place.machine, statement.access());
-        let Some((delay, why)) = refusal else { return true };
-        self.wait_during_faults(delay.unwrap_or_default());
+        let Some(refusal) = refusal else { return true };
+        self.wait_during_faults(refusal.delay().unwrap_or_default());
+        let why = refusal.error();
         shared.network().note(format_args!("m{} store: a statement: {why}", place.machine));
-        shared.turns().statement_fails(place.machine, "refuses", statement.sql);
+        shared.turns().statement(place.machine, &format!("fails: {}", statement.sql));
         false
     }
 
     /// Notes a commit that has taken effect. Returns `false` if it has to fail all the same.
     pub(crate) fn has_committed(&self) -> bool {
         let Kernel { shared, place, .. } = &*self.kernel;
-        shared.store().files.commits += 1;
+        shared.store().databases.commits_to_files += 1;
         let is_lost = self.meets_faults() && {
             let mut store = shared.store();
             store.refusal(place.machine, Access::Read).is_some()
-                || store.loses_answer(place.machine)
-                || store.delay_max(place.machine).is_some()
+                || store.loses_commit(place.machine)
         };
         if is_lost {
             shared
@@ -69,7 +69,7 @@ impl Caller {
 
     /// The threads of a process that has ended only finish their work.
     fn meets_faults(&self) -> bool {
-        self.kernel.shared.store().files.have_faults && self.kernel.runtime().is_ok()
+        self.kernel.shared.store().databases.files_have_faults && self.kernel.runtime().is_ok()
     }
 
     fn wait_during_faults(&self, time: Duration) {

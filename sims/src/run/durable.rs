@@ -26,11 +26,11 @@ impl Run<'_> {
         self.interrupt();
     }
 
-    /// Checks the user's invariants if SQLite has more commits than these. Each takes a step, for its sync.
+    /// Checks the user's invariants if the real databases have more commits than these.
     pub(super) fn judge_commits_since(&mut self, commits: u64) {
         let has_committed = {
-            let files = &self.shared.store().files;
-            files.commits > commits && files.have_store()
+            let databases = &self.shared.store().databases;
+            databases.commits() > commits && databases.have_store()
         };
         if has_committed && !self.world.checks.is_empty() && self.judge.violations().is_empty() {
             self.judge.committed(self.now, &self.standings(), &self.shared);
@@ -38,28 +38,31 @@ impl Run<'_> {
     }
 
     /// Fails a run whose plan restores a database that the world cannot restore.
-    pub(super) fn refuse_restore_of_files(&mut self) {
+    pub(super) fn refuse_real_restore(&mut self) {
         let is_restore = |it: &AnyFault| matches!(it, AnyFault::Store(StoreFault::Restored { .. }));
-        if self.uses_only_files() && self.plan.faults().any(|(_, it)| is_restore(it)) {
-            self.report("faults", "a file of SQLite cannot be restored: use `Host::store`".into());
+        if self.uses_only_real_databases() && self.plan.faults().any(|(_, it)| is_restore(it)) {
+            self.report(
+                "faults",
+                "only `Host::store` can be restored, and no real database".into(),
+            );
         }
     }
 
     /// Notes whether the states and the faults that the test has asked for have had a database.
     pub(super) fn note_use_of_store(&mut self, seen: &mut Seen) {
         let asks_faults = self.world.asks_store_faults();
-        if self.uses_only_files() && !asks_faults {
+        if self.uses_only_real_databases() && !asks_faults && !self.world.has_postgres {
             // These have struck nothing, but would in a test that lists the plan.
             self.plan.remove_store_faults();
         }
         let store = self.shared.store();
-        seen.has_states = store.is_read.then(|| store.is_called() || store.files.have_store());
-        seen.has_store_faults = asks_faults.then(|| store.is_called() || store.files.are_used);
+        seen.has_states = store.is_read.then(|| store.is_called() || store.databases.have_store());
+        seen.has_store_faults = asks_faults.then(|| store.is_called() || store.databases.are_used);
     }
 
-    fn uses_only_files(&self) -> bool {
+    fn uses_only_real_databases(&self) -> bool {
         let store = self.shared.store();
-        store.files.are_used && !store.is_called()
+        store.databases.are_used && !store.is_called()
     }
 
     /// Checks the stored mail, once in each [`LOOK`].

@@ -188,7 +188,7 @@ impl Run<'_> {
         if let Some(fault) = unmet.filter(|_| self.judge.violations().is_empty()) {
             self.report("faults", format!("the faults have ended before the point of {fault:?}"));
         }
-        self.refuse_restore_of_files();
+        self.refuse_real_restore();
         let stalled = self.shared.turns().scheduler.heal();
         stalled.into_iter().for_each(Waker::wake);
         self.shared.store().heal();

@@ -48,10 +48,10 @@ pub(super) struct Rows {
 impl Server {
     pub(crate) fn committed<A: Durable>(&mut self) -> Committed<A> {
         self.is_read = true;
-        let of_file =
-            if self.claimants.contains_key(A::KIND) { None } else { self.files.rows(A::KIND) };
+        let of_database =
+            if self.claimants.contains_key(A::KIND) { None } else { self.databases.rows(A::KIND) };
         let Rows { states, mail } =
-            of_file.unwrap_or_else(|| Rows::of(self.data.tables(), A::KIND));
+            of_database.unwrap_or_else(|| Rows::of(self.data.tables(), A::KIND));
         let mut all = Committed { states: BTreeMap::new(), unreadable: Vec::new(), mail };
         for (key, state) in states {
             match decode(&state) {

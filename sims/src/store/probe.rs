@@ -1,15 +1,15 @@
-//! The way from a store on SQLite to its world.
+//! The way from a store in a real database to its world.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use umbel_actors::__private::simulation::Tables;
 use umbel_durable::__private::{DatabaseProbe, FeedProbe};
 
 use crate::process_fault::Point;
 use crate::shared::Shared;
 
-/// The observer of one process's store on SQLite.
+/// The observer of one process's store in a real database.
 pub(crate) struct SqlProbe {
     shared: Arc<Shared>,
     /// `None` for a store that an invariant has opened.
@@ -18,14 +18,12 @@ pub(crate) struct SqlProbe {
 }
 
 impl SqlProbe {
-    /// Notes that the running process has opened a store in a file, or else in memory.
-    pub(crate) fn open(shared: &Arc<Shared>, file: Option<&Path>) -> Arc<dyn DatabaseProbe> {
+    /// Notes that the running process has opened a store.
+    pub(crate) fn open(shared: &Arc<Shared>, tables: &Tables) -> Arc<dyn DatabaseProbe> {
         let machine = shared.turns().machine;
         let mut store = shared.store();
-        if let Some(file) = file {
-            store.files.add_store(file);
-        }
-        let feeds = store.data.feeds.of_file(file).probe(machine);
+        store.databases.add_store(tables);
+        let feeds = store.data.feeds.of(tables).probe(machine);
         Arc::new(Self { shared: shared.clone(), machine, feeds })
     }
 

@@ -9,7 +9,7 @@ use umbel_durable::StoreError::{self, Unavailable, Unknown};
 use umbel_durable::store::Overlap;
 
 use super::data::{Backup, Data};
-use super::files::Files;
+use super::databases::Databases;
 use crate::chance::Chance;
 use crate::mutant::Mutant;
 use crate::network::{Network, Place};
@@ -39,7 +39,7 @@ pub(crate) struct Server {
     seed: u64,
     now: Duration,
     pub(crate) data: Data,
-    pub(crate) files: Files,
+    pub(crate) databases: Databases,
     /// True if an invariant has asked for durable states.
     pub(crate) is_read: bool,
     /// The machines that have ever claimed a shard of each kind.
@@ -71,6 +71,14 @@ pub(crate) enum Access {
     Write,
 }
 
+/// A fault that keeps a call from taking effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    Cut,
+    Down,
+    ReadOnly,
+}
+
 enum Packet {
     /// A call, with its caller unless that has given up.
     Call(Call, Option<oneshot::Sender<Answer>>),
@@ -91,7 +99,7 @@ impl Server {
             seed,
             now,
             data: Data::new(mutant),
-            files: Files::default(),
+            databases: Databases::default(),
             is_read: false,
             claimants,
             transit,
@@ -199,9 +207,9 @@ impl Server {
     ) {
         let mut way = self.way(machine);
         let mut answer = match self.refusal(machine, access) {
-            Some((delay, why)) => {
-                way = delay.unwrap_or(way);
-                Err(why)
+            Some(refusal) => {
+                way = refusal.delay().unwrap_or(way);
+                Err(refusal.error())
             }
             None => effect(&mut self.data),
         };
@@ -243,20 +251,15 @@ impl Server {
         self.faults.iter().any(|(fault, _)| is_it(fault))
     }
 
-    /// Returns the error of a call that a fault keeps from taking effect, with its delay if that is not the usual one.
-    pub(crate) fn refusal(
-        &self,
-        machine: usize,
-        access: Access,
-    ) -> Option<(Option<Duration>, StoreError)> {
+    pub(crate) fn refusal(&self, machine: usize, access: Access) -> Option<Refusal> {
         if self.has(|it| it.machine() == Some(machine)) {
-            Some((Some(GIVES_UP), Unknown("the call has timed out".into())))
+            Some(Refusal::Cut)
         } else if self.has(|it| matches!(it, StoreFault::Down { .. })) {
-            Some((None, Unavailable("the connection was refused".into())))
+            Some(Refusal::Down)
         } else if access == Access::Write
             && self.has(|it| matches!(it, StoreFault::ReadOnly { .. }))
         {
-            Some((None, Unavailable("it is read-only".into())))
+            Some(Refusal::ReadOnly)
         } else {
             None
         }
@@ -271,19 +274,39 @@ impl Server {
         extra.max().unwrap_or_default()
     }
 
+    /// Draws whether a commit of a real database fails after its effect.
+    pub(crate) fn loses_commit(&mut self, machine: usize) -> bool {
+        self.loses_answer(machine) || self.delay_max(machine).is_some()
+    }
+
     /// Draws whether a call fails after its effect.
-    pub(crate) fn loses_answer(&mut self, machine: usize) -> bool {
+    fn loses_answer(&mut self, machine: usize) -> bool {
         self.has(|it| matches!(it, StoreFault::LosesAnswers { .. }))
             && self.chance(machine).one_in(2)
     }
 
     /// Draws whether a call fails before its effect. Returns the longest time between the two.
-    pub(crate) fn delay_max(&mut self, machine: usize) -> Option<Duration> {
+    fn delay_max(&mut self, machine: usize) -> Option<Duration> {
         let delay = self.faults.iter().find_map(|(fault, _)| match fault {
             StoreFault::Delays { by_ms, .. } => Some(Duration::from_millis(*by_ms)),
             _ => None,
         });
         delay.filter(|_| self.chance(machine).one_in(3))
+    }
+}
+
+impl Refusal {
+    pub(crate) fn error(self) -> StoreError {
+        match self {
+            Self::Cut => Unknown("the call has timed out".into()),
+            Self::Down => Unavailable("the connection was refused".into()),
+            Self::ReadOnly => Unavailable("it is read-only".into()),
+        }
+    }
+
+    /// Returns the time until the error, unless that is the usual time of an answer.
+    pub(crate) fn delay(self) -> Option<Duration> {
+        (self == Self::Cut).then_some(GIVES_UP)
     }
 }
 

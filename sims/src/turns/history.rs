@@ -22,6 +22,8 @@ pub(crate) struct History {
     /// The errors of callers, each with the number of the next turn and with its method.
     pub(super) failures: Vec<((usize, &'static str), Event)>,
     pub(super) logs: Vec<Event>,
+    /// The statements of PostgreSQL with their errors, and those of SQLite that a fault has struck.
+    pub(super) statements: Vec<Event>,
     /// The requests and answers on sockets.
     pub(super) http: Vec<Event>,
     /// The answers on sockets that were delayed or lost.

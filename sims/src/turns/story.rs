@@ -17,6 +17,9 @@ pub(crate) const LOG: &str = "log:";
 /// The same in a line about a socket.
 pub(crate) const HTTP: &str = "http:";
 
+/// The same in a line about a statement.
+pub(crate) const SQL: &str = "sql:";
+
 /// The beginning of a line that a report prints first.
 pub(crate) const SUSPECT: &str = "! ";
 
@@ -52,6 +55,7 @@ impl History {
         lines.extend(self.calls.iter().filter(|it| it.has_run).map(|it| it.line(CALL)));
         lines.extend(self.failures.iter().map(|(_, it)| it.line(CALL)));
         lines.extend(self.logs.iter().map(|it| it.line(LOG)));
+        lines.extend(self.statements.iter().map(|it| it.line(SQL)));
         lines.extend(self.http.iter().chain(&self.unanswered).map(|it| it.line(HTTP)));
         // The bits of floats that are not negative have their order.
         lines.sort_by_cached_key(|line| at_seconds(line).to_bits());

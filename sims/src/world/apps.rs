@@ -9,8 +9,8 @@ use crate::host::Host;
 impl World {
     /// Adds machines that run an application as one cluster: see [`Host::app`]. Needs the feature `app`.
     ///
-    /// `app` is called again after each end of a process. The database is a real file of SQLite. It fails only if
-    /// the test asks for that, by [`World::store_faults`] or in a [plan](World::plan).
+    /// `app` is called again after each end of a process. Without [`World::postgres`], the database is a real file of
+    /// SQLite. That fails only if the test asks for it, by [`World::store_faults`] or in a [plan](World::plan).
     ///
     /// # Panics
     /// Panics if there would be more machines than [`MACHINES_MAX`](crate::MACHINES_MAX).
@@ -35,14 +35,16 @@ impl World {
 impl Host {
     /// Starts an application on this machine. A program of [`World::nodes`] returns its [`App::node`].
     ///
-    /// Machine 0 serves the routes at `http://n0:8080`. The database is one file of SQLite in the
-    /// [shared directory](Host::shared_directory). The application reads no environment and no file of settings, and
+    /// Machine 0 serves the routes at `http://n0:8080`. The database is [`World::postgres`], or else one file of
+    /// SQLite in the [shared directory](Host::shared_directory). The application reads no environment and no file of settings, and
     /// ignores configured addresses, folders, certificates and voters.
     ///
     /// # Errors
     /// Returns the error of [`AppBuilder::start`].
     pub async fn app(&self, app: AppBuilder) -> Result<App, AppError> {
-        app.simulated(self.node(), &self.shared_directory()).start().await
+        let postgres =
+            self.shared().store().databases.postgres.is_some().then_some(World::POSTGRES_URL);
+        app.simulated(self.node(), &self.shared_directory(), postgres).start().await
     }
 }
 

@@ -52,7 +52,7 @@ impl World {
             let chance = Chance::of(self.seed, &[u64::MAX - 3]);
             plan = theme::explore(chance, plan, nodes, self.lasts.as_millis() as u64);
         }
-        if self.apps == nodes && !self.asks_store_faults() {
+        if self.apps == nodes && !self.has_postgres && !self.asks_store_faults() {
             plan.remove_store_faults();
         }
         let mut chance = Chance::of(self.seed, &[u64::MAX - 1]);

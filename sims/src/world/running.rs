@@ -8,6 +8,7 @@ use crate::ambient::{Ambient, Runtimes, in_force};
 use crate::assertions::Collecting;
 use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
+use crate::postgres::Server;
 use crate::progress::Progress;
 use crate::run::{Run, Seen};
 use crate::shrink;
@@ -30,8 +31,8 @@ impl World {
     /// The outcome is that of the smallest run that still fails, with its faults and last events.
     ///
     /// # Panics
-    /// Panics if a check panics, if simulated code does not yield for a minute, and if simulation
-    /// is not possible: see [`in_force`].
+    /// Panics if a check panics, if simulated code does not yield for a minute, if [its
+    /// PostgreSQL](World::postgres) cannot start, and if simulation is not possible: see [`in_force`].
     #[must_use]
     pub fn run(&self) -> Outcome {
         in_force().unwrap_or_else(|why| panic!("{why}"));
@@ -98,6 +99,10 @@ impl World {
         }
         let world = self.clone();
         let mut runtimes = Runtimes::new().unwrap_or_else(|why| panic!("{why}"));
+        let start = || {
+            Server::start(self.seed).unwrap_or_else(|why| panic!("cannot start PostgreSQL: {why}"))
+        };
+        let (_server, postgres) = self.has_postgres.then(start).unzip();
         let ambient = match take {
             Take::Second if self.is_strict => Ambient::perturbed(self.seed),
             _ => Ambient::new(self.seed),
@@ -109,7 +114,7 @@ impl World {
         let run = thread.spawn(move || {
             let _end = end;
             let _collecting = Collecting::begin();
-            ambient.enter(|| Run::new(&world, &mut runtimes, come).finish())
+            ambient.enter(|| Run::new(&world, &mut runtimes, come, postgres).finish())
         });
         progress.wait(run.expect("the system has a thread to give"), &ends)
     }

@@ -5,4 +5,4 @@ mod server;
 mod template;
 
 pub use self::bouncer::{IGNORED, PgBouncer};
-pub use self::server::{PASSWORD, Server, binaries};
+pub use self::server::{PASSWORD, Server, binaries, binaries_or_skip};

@@ -8,6 +8,8 @@ use umbel::app::AppBuilder;
 use umbel::http::Problem;
 use umbel_sims::{Host, Operation, Plan, check};
 
+use crate::programs::{databases, passes};
+
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Counter {
     count: u64,
@@ -60,10 +62,12 @@ fn applications_count_each_request_once_under_faults() {
 
 #[test]
 fn applications_count_each_request_once_while_their_database_fails() {
-    check(|world| {
-        let world = world.apps(3, counter).store_faults(4);
-        world.workload(|host, _| count(host)).seeds(umbel_testkit::size(1, 10))
-    });
+    for database in databases() {
+        passes(|world| {
+            let world = database(world).apps(3, counter).store_faults(4);
+            world.workload(|host, _| count(host)).seeds(umbel_testkit::size(1, 10))
+        });
+    }
 }
 
 #[test]

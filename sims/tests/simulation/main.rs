@@ -45,6 +45,7 @@ mod lost_holders;
 mod mutants;
 mod network;
 mod operations;
+mod postgres;
 mod presence;
 mod programs;
 mod quorum;
@@ -55,9 +56,9 @@ mod sigint;
 mod sockets;
 mod sql;
 #[cfg(feature = "app")]
-mod sqlite_faults;
+mod sql_faults;
 #[cfg(feature = "app")]
-mod sqlite_states;
+mod sql_states;
 mod store;
 #[cfg(feature = "app")]
 mod stored_events;

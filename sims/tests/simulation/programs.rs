@@ -27,6 +27,18 @@ pub(crate) fn fails(build: impl Fn(World) -> World + Sync) -> String {
     Test::default().run(&build).unwrap_err()
 }
 
+/// Returns whether PostgreSQL is installed, and else notes that the test is skipped.
+pub(crate) fn has_postgres() -> bool {
+    umbel_testkit::postgres::binaries_or_skip().is_some()
+}
+
+/// Returns a function for each real database, which gives it to a world.
+#[cfg(feature = "app")]
+pub(crate) fn databases() -> Vec<fn(World) -> World> {
+    let all: [fn(World) -> World; 2] = [|sqlite| sqlite, World::postgres];
+    all.into_iter().take(1 + usize::from(has_postgres())).collect()
+}
+
 pub(crate) fn http_client() -> reqwest::Client {
     reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap()
 }

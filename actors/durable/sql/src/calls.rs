@@ -80,6 +80,22 @@ impl SqlStore {
         rows.map_err(|why| self.failure(why))
     }
 
+    fn write<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
+        let has_meta = self.has_version(META)
+            && commit.mail.iter().any(|it| MetaColumn::of(&it.mail).is_some());
+        match self.postgres() {
+            Some(postgres) => Box::pin(async move {
+                let committed =
+                    postgres.commit(self.pools(), commit, self.has_queues(), has_meta).await;
+                committed.map_err(|why| self.commit_failure(why))
+            }),
+            None => Box::pin(async move {
+                let committed = sqlite::commit(self.target(), commit, has_meta).await;
+                committed.map_err(|why| self.commit_failure(why))
+            }),
+        }
+    }
+
     /// Makes a call, and decodes each of its rows.
     pub(crate) fn list<T: Send + 'static>(
         &self,
@@ -153,27 +169,14 @@ impl Store for SqlStore {
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
-        let has_meta = self.has_version(META)
-            && commit.mail.iter().any(|it| MetaColumn::of(&it.mail).is_some());
-        match self.postgres() {
-            Some(postgres) => Box::pin(async move {
-                let committed =
-                    postgres.commit(self.pools(), commit, self.has_queues(), has_meta).await;
-                committed.map_err(|why| self.commit_failure(why))
-            }),
-            None => Box::pin(async move {
-                if let Some(probe) = self.database_probe() {
-                    probe.commits(&commit.turns).await;
-                }
-                let committed = sqlite::commit(self.target(), commit, has_meta).await;
-                let committed = committed.map_err(|why| self.commit_failure(why))?;
-                if let Some(probe) = self.database_probe() {
-                    probe.feeds().stored(commit.kind, &commit.events);
-                    probe.committed(&commit.turns).await;
-                }
-                Ok(committed)
-            }),
-        }
+        let Some(probe) = self.database_probe() else { return self.write(commit) };
+        Box::pin(async move {
+            probe.commits(&commit.turns).await;
+            let committed = self.write(commit).await?;
+            probe.feeds().stored(commit.kind, &commit.events);
+            probe.committed(&commit.turns).await;
+            Ok(committed)
+        })
     }
 
     fn events<'a>(

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use umbel_actors::__private::simulation::{database_probe, is_simulated};
+use umbel_actors::__private::simulation::{Tables, database_probe, is_simulated};
 use umbel_actors::Traces;
 use umbel_database::{Database, DatabaseKind, Migration};
 use umbel_durable::__private::{DatabaseProbe, FeedProbe};
@@ -136,7 +136,11 @@ impl SqlStore {
             }
             let additions = Some(Additions::open(&database).await?);
             let identity = identity::of(&database).await?;
-            let probe = database_probe(database.url().path()).filter(|_| postgres.is_none());
+            let probe = database_probe(&match database.url().path() {
+                _ if postgres.is_some() => Tables::Schema(database.schema()),
+                Some(file) => Tables::File(file.to_owned()),
+                None => Tables::Memory,
+            });
             let store = Self(Arc::new(Inner {
                 probe: probe.and_then(|it| it.downcast_ref().cloned()),
                 pools: Pools::new(database),

@@ -2,14 +2,13 @@
 
 use std::any::Any;
 use std::fmt::Display;
-use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use pin_project_lite::pin_project;
 
-use super::About;
+use super::{About, Tables};
 
 /// The scheduler and the recorder of all turns on one thread.
 pub trait Simulator {
@@ -40,8 +39,8 @@ pub trait Simulator {
     /// Notes that the caller of a method has got an error instead of an answer.
     fn failed(&self, method: &'static str, why: &dyn Display);
 
-    /// Returns the observer of a SQLite file, or of a new database in memory. A higher crate knows its type.
-    fn database_probe(&self, file: Option<&Path>) -> Box<dyn Any>;
+    /// Returns the observer of a store. A higher crate knows its type.
+    fn database_probe(&self, tables: &Tables) -> Box<dyn Any>;
 }
 
 /// A method that a turn calls.

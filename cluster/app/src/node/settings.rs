@@ -18,14 +18,18 @@ impl Settings {
     pub(crate) fn for_node(mut self) -> Result<Self, AppError> {
         check_times(&self.cluster)?;
         match self.place {
-            Place::Simulated(_) => self.simulate(),
+            Place::Simulated { postgres, .. } => self.simulate(postgres),
             _ => self.check_node().map_err(AppError::start)?,
         }
         Ok(self)
     }
 
     /// Removes the settings that name real machines and files.
-    fn simulate(&mut self) {
+    #[cfg_attr(
+        not(feature = "database"),
+        expect(unused_variables, reason = "there is no database")
+    )]
+    fn simulate(&mut self, postgres: Option<&str>) {
         let real = std::mem::take(&mut self.cluster);
         self.cluster.roles = real.roles;
         self.cluster.lease = real.lease;
@@ -34,7 +38,16 @@ impl Settings {
         self.app.folder = None;
         self.app.probes = None;
         #[cfg(feature = "database")]
-        self.config.database.take();
+        {
+            let real = self.config.database.take();
+            self.config.database = postgres.map(|url| {
+                let url = url.parse().expect("the simulation's URL is valid");
+                let mut config =
+                    real.unwrap_or_else(|| umbel_modules::DatabaseConfig::new(Clone::clone(&url)));
+                config.url = url;
+                config
+            });
+        }
     }
 
     /// Refuses settings that do not fit the deployment.
@@ -135,7 +148,7 @@ impl Settings {
         Ok(match self.place {
             Place::Process => section.is_some().then_some(observe),
             Place::Isolated(_) => Some(observe.without_socket()),
-            Place::Simulated(_) => None,
+            Place::Simulated { .. } => None,
         })
     }
 

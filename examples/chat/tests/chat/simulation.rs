@@ -80,6 +80,20 @@ fn under_crashes_and_partitions_all_guests_get_each_line_once_and_the_right_memb
     });
 }
 
+#[test]
+fn on_a_failing_postgres_all_guests_get_each_line_once_and_the_right_members() {
+    if umbel_testkit::postgres::binaries_or_skip().is_some() {
+        check(|world| {
+            world
+                .seeds(size(1, 10))
+                .postgres()
+                .apps(3, chat)
+                .workload(guests)
+                .settles_within(300 * SECOND)
+        });
+    }
+}
+
 /// Returns the readers of a line of the board. Bo's filter passes nothing for several histories at a time.
 fn readers_of(number: usize) -> &'static str {
     match number {

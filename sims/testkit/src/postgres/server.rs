@@ -77,10 +77,7 @@ impl Server {
     }
 
     fn prepare() -> Option<Self> {
-        let Some(binaries) = binaries() else {
-            skip("postgres", "install PostgreSQL, or set TEST_POSTGRES_BIN");
-            return None;
-        };
+        let binaries = binaries_or_skip()?;
         let user = unprivileged();
         let directory = TempDir::new().unwrap();
         let server =
@@ -255,6 +252,15 @@ impl Drop for Server {
         }
         self.stop();
     }
+}
+
+/// Returns [`binaries`], and notes that the test is skipped if there are none.
+pub fn binaries_or_skip() -> Option<PathBuf> {
+    let found = binaries();
+    if found.is_none() {
+        skip("postgres", "install PostgreSQL, or set TEST_POSTGRES_BIN");
+    }
+    found
 }
 
 /// Returns the directory of the server's programs: the one in `TEST_POSTGRES_BIN`, or else one on

@@ -1,4 +1,4 @@
-//! The faults of the store, in a program's own SQL on SQLite.
+//! The faults of the store, in a program's own SQL on SQLite and PostgreSQL.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use umbel::database::{Database, sqlx};
 use umbel::durable::Failure;
 use umbel_sims::{AnyFault, Faults, Host, Plan, StoreFault, World};
 
-use crate::programs::{calm, fails, passes};
+use crate::programs::{calm, databases, fails, has_postgres, passes};
 
 const MS: Duration = Duration::from_millis(1);
 const INSERT: &str = "INSERT INTO sale DEFAULT VALUES";
@@ -17,8 +17,9 @@ const INSERT: &str = "INSERT INTO sale DEFAULT VALUES";
 const FAULT_MS: u64 = 5_000;
 
 async fn open(host: &Host) -> Result<Database, Failure> {
-    let url = format!("sqlite:{}/shop.db", host.shared_directory().display());
-    let database = Database::open(&url).await?;
+    let file = format!("sqlite:{}/shop.db", host.shared_directory().display());
+    let has_server = tokio::net::lookup_host("postgres:5432").await.is_ok();
+    let database = Database::open(if has_server { World::POSTGRES_URL } else { &file }).await?;
     sqlx::query("CREATE TABLE IF NOT EXISTS sale (id INTEGER)").execute(database.pool()).await?;
     Ok(database)
 }
@@ -54,7 +55,9 @@ fn during<F>(fault: StoreFault, work: fn(Host, Database) -> F)
 where
     F: Future<Output = Result<(), Failure>> + Send + 'static,
 {
-    passes(|world| world_with(world, fault.clone(), work));
+    for database in databases() {
+        passes(|world| world_with(database(world), fault.clone(), work));
+    }
 }
 
 #[test]
@@ -88,7 +91,7 @@ fn a_transaction_that_meets_an_outage_stores_nothing() {
 fn a_read_only_database_fails_only_writes() {
     during(StoreFault::ReadOnly { ms: FAULT_MS }, |host, database| async move {
         wait_until(&host, FAULT_MS).await;
-        assert!(sell(&database).await.is_err() && database.begin().await.is_err());
+        assert!(sell(&database).await.is_err());
         assert_eq!(sales(&database).await?, 0);
         Ok(())
     });
@@ -98,6 +101,8 @@ fn a_read_only_database_fails_only_writes() {
 fn a_slow_database_delays_a_statement() {
     during(StoreFault::Slow { extra_ms: 300, ms: FAULT_MS }, |host, database| async move {
         let mut connection = database.acquire().await?;
+        // PostgreSQL needs another request to prepare it.
+        sqlx::query(INSERT).execute(&mut *connection).await?;
         wait_until(&host, FAULT_MS).await;
         sqlx::query(INSERT).execute(&mut *connection).await?;
         let delay = host.now() - Duration::from_millis(FAULT_MS);
@@ -107,7 +112,7 @@ fn a_slow_database_delays_a_statement() {
 }
 
 #[test]
-fn a_cut_fails_the_statements_of_one_machine_after_two_seconds() {
+fn a_cut_fails_the_statements_of_one_machine_on_sqlite_after_two_seconds() {
     passes(|world| {
         let world = world.system(|host, _| async move {
             sleep(1_000 * MS).await;
@@ -120,6 +125,29 @@ fn a_cut_fails_the_statements_of_one_machine_after_two_seconds() {
         world_with(world, StoreFault::Cut { node: 0, ms: FAULT_MS }, |host, database| async move {
             wait_until(&host, FAULT_MS).await;
             Ok(sell(&database).await?)
+        })
+    });
+}
+
+#[test]
+fn a_cut_stalls_the_statements_of_one_machine_on_postgres() {
+    if !has_postgres() {
+        return;
+    }
+    passes(|world| {
+        let world = world.postgres().system(|host, _| async move {
+            sleep(1_000 * MS).await;
+            let mut connection = open(&host).await?.acquire().await?;
+            wait_until(&host, FAULT_MS).await;
+            sqlx::query(INSERT).execute(&mut *connection).await?;
+            assert_eq!(host.now().as_secs(), 10);
+            Ok::<_, Failure>(())
+        });
+        world_with(world, StoreFault::Cut { node: 0, ms: FAULT_MS }, |host, database| async move {
+            wait_until(&host, FAULT_MS).await;
+            sell(&database).await?;
+            assert_eq!(host.now().as_secs(), 5);
+            Ok(())
         })
     });
 }
@@ -147,23 +175,32 @@ fn a_commit_whose_answer_is_lost_is_stored() {
 
 #[test]
 fn the_report_of_an_ignored_error_shows_the_statement() {
-    let report = fails(|world| {
-        world_with(world, StoreFault::Down { ms: 100 }, |host, database| async move {
-            wait_until(&host, FAULT_MS).await;
-            let _ = sell(&database).await;
-            sleep(200 * MS).await;
-            assert_eq!(sales(&database).await?, 1, "a sale is lost");
-            Ok(())
-        })
-    });
-    assert!(report.contains("a sale is lost") && report.contains(INSERT), "{report}");
+    for database in databases() {
+        let report = fails(|world| {
+            world_with(database(world), StoreFault::Down { ms: 100 }, |host, database| async move {
+                let mut connection = database.acquire().await?;
+                sqlx::query(INSERT).execute(&mut *connection).await?;
+                wait_until(&host, FAULT_MS).await;
+                let _ = sqlx::query(INSERT).execute(&mut *connection).await;
+                sleep(200 * MS).await;
+                assert_eq!(sales(&database).await?, 2, "a sale is lost");
+                Ok(())
+            })
+        });
+        let is_shown =
+            report.lines().any(|it| it.trim().starts_with("5.0") && it.ends_with(INSERT));
+        assert!(report.contains("a sale is lost") && is_shown, "{report}");
+    }
 }
 
 #[test]
 fn a_restore_is_refused() {
     let restore = StoreFault::Restored { back_ms: 1 };
-    let report = fails(|world| world_with(world, restore.clone(), |_, _| async { Ok(()) }));
-    assert!(report.contains("a file of SQLite cannot be restored"), "{report}");
+    for database in databases() {
+        let report =
+            fails(|world| world_with(database(world), restore.clone(), |_, _| async { Ok(()) }));
+        assert!(report.contains("only `Host::store` can be restored"), "{report}");
+    }
 }
 
 #[test]

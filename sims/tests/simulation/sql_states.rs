@@ -1,4 +1,4 @@
-//! The durable states and the commits of an application, as its world sees them in SQLite.
+//! The durable states and the commits of an application, as its world sees them in SQLite and PostgreSQL.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use umbel::App;
 use umbel::durable::{Durables, Failure, MemoryStore, SqlStore, Turn, When};
 use umbel_sims::{Host, Interruption, Plan, Point, ProcessFault, Snapshot, World};
 
-use crate::programs::{calm, fails, passes};
+use crate::programs::{calm, databases, fails, passes};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Account {
@@ -32,7 +32,7 @@ fn bank<F>(world: World, work: fn(Host, App) -> F) -> World
 where
     F: Future<Output = Result<(), Failure>> + Send + 'static,
 {
-    world.seeds(1).lasts(Duration::from_secs(3)).nodes(1, move |host| async move {
+    world.seeds(1).lasts(Duration::from_secs(5)).nodes(1, move |host| async move {
         let app = host.app(App::builder("bank").durable::<Account>()).await?;
         if host.life() == 1 {
             let work = work(host, app.clone());
@@ -59,21 +59,29 @@ async fn save(host: Host, app: App) -> Result<(), Failure> {
     Ok(())
 }
 
+fn passes_on_each(build: impl Fn(World) -> World + Sync) {
+    for database in databases() {
+        passes(|world| build(database(world)));
+    }
+}
+
 #[test]
 fn an_overdraft_of_one_commit_violates_an_invariant() {
-    let report = fails(|world| {
-        let world = bank(world, |_, app| async move {
-            app.get::<Account>("ada").add(-100).await?;
-            Ok(app.get::<Account>("ada").add(100).await?)
+    for database in databases() {
+        let report = fails(|world| {
+            let world = bank(database(world), |_, app| async move {
+                app.get::<Account>("ada").add(-100).await?;
+                Ok(app.get::<Account>("ada").add(100).await?)
+            });
+            world.plan(Plan::new()).invariant("no-overdraft", |it| expect(cents(it).min(0), 0))
         });
-        world.plan(Plan::new()).invariant("no-overdraft", |it| expect(cents(it).min(0), 0))
-    });
-    assert!(report.contains("no-overdraft") && report.contains("found -100"), "{report}");
+        assert!(report.contains("no-overdraft") && report.contains("found -100"), "{report}");
+    }
 }
 
 #[test]
 fn an_invariant_sees_each_commit() {
-    passes(|world| {
+    passes_on_each(|world| {
         let world = bank(world, save).plan(Plan::new()).invariant("notes", |snapshot| {
             snapshot.oracle::<BTreeSet<i64>>().lock().insert(cents(snapshot));
             Ok(())
@@ -84,7 +92,7 @@ fn an_invariant_sees_each_commit() {
 
 #[test]
 fn a_snapshot_has_the_reminders() {
-    passes(|world| {
+    passes_on_each(|world| {
         let remind =
             |_, app: App| async move { Ok(app.get::<Account>("ada").add_tomorrow(5).await?) };
         bank(world, remind).plan(Plan::new()).finally("waits", |snapshot| {
@@ -100,7 +108,7 @@ fn a_snapshot_has_the_reminders() {
 fn a_kill_at_the_third_commit_falls_before_or_after_its_effect() {
     for (point, stored) in [(Point::BeforeCommit, 2), (Point::Commit, 3)] {
         let kill = ProcessFault::interrupt(point, Some("Account::add"), 2, Interruption::Kill(100));
-        passes(|world| {
+        passes_on_each(|world| {
             bank(world, save).plan(Plan::new().at(0, kill.clone())).finally("cents", move |it| {
                 expect((*it.oracle::<i64>().lock(), cents(it)), (2, stored))
             })
@@ -110,7 +118,7 @@ fn a_kill_at_the_third_commit_falls_before_or_after_its_effect() {
 
 #[test]
 fn snapshots_never_lack_a_confirmed_commit_under_faults() {
-    passes(|world| {
+    passes_on_each(|world| {
         let world = bank(world, |host, app| async move {
             while !host.faults_are_over() {
                 if app.get::<Account>("ada").add(1).await.is_ok() {

@@ -1,0 +1,30 @@
+//! PostgreSQL on a platform on which no world runs.
+
+use std::convert::Infallible;
+use std::io;
+
+use crate::host::Host;
+
+pub(crate) enum Server {}
+
+pub(crate) enum Backends {}
+
+impl Server {
+    pub(crate) fn start(_: u64) -> Result<(Self, Backends), String> {
+        Err("it needs Linux".into())
+    }
+}
+
+impl Backends {
+    pub(crate) fn commits(&self) -> u64 {
+        match *self {}
+    }
+
+    pub(crate) fn query(&mut self, _: &str) -> io::Result<Result<Vec<String>, String>> {
+        match *self {}
+    }
+}
+
+pub(crate) async fn serve(_: Host) -> io::Result<Infallible> {
+    Err(io::ErrorKind::Unsupported.into())
+}

@@ -1,0 +1,78 @@
+//! The statements and the errors of one connection, as a report shows them.
+
+use std::collections::BTreeMap;
+
+use super::protocol::{Message, Messages};
+
+/// The marks of the statements by which Umbel keeps its tables and checks its connections. They would fill a report.
+const OF_UMBEL: [&str; 4] = ["umbel_", "current_setting(", "set_config(", "pg_catalog."];
+
+/// The statements of one connection.
+#[derive(Default)]
+pub(super) struct Statements {
+    requests: Messages,
+    answers: Messages,
+    /// The text of each prepared statement, and the types of its parameters.
+    prepared: BTreeMap<String, (String, Vec<u32>)>,
+    /// True if the last statement was shown. Its error, and the end of its transaction, are then shown too.
+    is_shown: bool,
+}
+
+impl Statements {
+    /// Returns the lines for more bytes from the client.
+    pub(super) fn of_request(&mut self, bytes: &[u8]) -> Vec<String> {
+        self.requests.add(bytes).into_iter().filter_map(|it| self.line(it)).collect()
+    }
+
+    /// Returns the lines for more bytes from the server.
+    pub(super) fn of_answer(&mut self, bytes: &[u8]) -> Vec<String> {
+        let errors =
+            self.answers.add(bytes).into_iter().filter(|it| it.kind == b'E' && self.is_shown);
+        errors
+            .map(|mut it| it.error())
+            .map(|(state, text)| format!("error {state}: {text}"))
+            .collect()
+    }
+
+    fn line(&mut self, mut message: Message) -> Option<String> {
+        let (sql, values) = match message.kind {
+            b'Q' => (message.text()?, Vec::new()),
+            b'P' => {
+                let (name, sql) = (message.text()?, message.text()?);
+                self.prepared
+                    .insert(name, (sql, message.list(|it| it.array().map(u32::from_be_bytes))?));
+                return None;
+            }
+            b'B' => {
+                let (_portal, name) = (message.text()?, message.text()?);
+                let (_formats, values) =
+                    (message.list(Message::array::<2>)?, message.list(Message::value)?);
+                let (sql, types) = self.prepared.get(&name)?;
+                let shown = |(at, value)| shown(types.get(at).copied(), value);
+                (sql.clone(), values.into_iter().enumerate().map(shown).collect())
+            }
+            _ => return None,
+        };
+        let is_end = ["COMMIT", "ROLLBACK"].iter().any(|it| sql.eq_ignore_ascii_case(it));
+        if !is_end {
+            self.is_shown = !OF_UMBEL.iter().any(|it| sql.contains(it));
+        }
+        let values =
+            if values.is_empty() { String::new() } else { format!(" with {}", values.join(", ")) };
+        self.is_shown.then(|| sql + &values)
+    }
+}
+
+/// Returns the text of a value. The common types are known by their numbers in the catalog.
+fn shown(of_type: Option<u32>, value: Option<Vec<u8>>) -> String {
+    let Some(bytes) = value else { return "NULL".into() };
+    match (of_type, &*bytes) {
+        (Some(16), &[flag @ (0 | 1)]) => (flag == 1).to_string(),
+        (Some(20), _) if let Ok(number) = (*bytes).try_into() => {
+            i64::from_be_bytes(number).to_string()
+        }
+        (Some(21), &[a, b]) => i16::from_be_bytes([a, b]).to_string(),
+        (Some(23), &[a, b, c, d]) => i32::from_be_bytes([a, b, c, d]).to_string(),
+        _ => format!("'{}'", bytes.escape_ascii()),
+    }
+}
