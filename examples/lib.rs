@@ -108,6 +108,8 @@ pub mod pages {
     pub mod services {}
     #[doc = include_str!("../docs/guides/simulating-applications.md")]
     pub mod simulating_applications {}
+    #[doc = include_str!("../docs/guides/simulating-databases.md")]
+    pub mod simulating_databases {}
     #[doc = include_str!("../docs/guides/supervision.md")]
     pub mod supervision {}
     #[doc = include_str!("../docs/guides/topics.md")]

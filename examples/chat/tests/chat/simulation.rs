@@ -85,7 +85,7 @@ fn on_a_failing_postgres_all_guests_get_each_line_once_and_the_right_members() {
     if umbel_testkit::postgres::binaries_or_skip().is_some() {
         check(|world| {
             world
-                .seeds(size(1, 10))
+                .seeds(size(2, 10))
                 .postgres()
                 .apps(3, chat)
                 .workload(guests)
