@@ -23,6 +23,9 @@ fn main() {
         .args(["-Copt-level=1", "-Cpanic=abort", "-Cstrip=symbols", "--target"])
         .arg(cargo("TARGET"));
     rustc.args(var("RUSTC_LINKER").map(|it| format!("-Clinker={it}")));
-    rustc.arg("-o").arg(PathBuf::from(cargo("OUT_DIR")).join("shim.so"));
-    assert!(rustc.status().is_ok_and(|it| it.success()), "cannot compile {}", SOURCES[0]);
+    let library = PathBuf::from(cargo("OUT_DIR")).join("shim.so");
+    // A check for another machine may have no linker, and most tests need no PostgreSQL. Its start reports the empty file.
+    if !rustc.arg("-o").arg(&library).status().is_ok_and(|it| it.success()) {
+        std::fs::write(library, []).expect("cargo's folder is writable");
+    }
 }

@@ -9,11 +9,13 @@
 mod backends;
 mod control;
 mod installation;
+mod observer;
 mod protocol;
 mod relay;
 mod server;
 mod statements;
 
 pub(crate) use self::backends::Backends;
+pub(crate) use self::observer::LOCKED;
 pub(crate) use self::relay::serve;
 pub(crate) use self::server::Server;

@@ -61,7 +61,7 @@ pub(crate) struct Seen {
     pub(crate) starts_late: bool,
     /// `None` unless an invariant has asked for durable states. True if the world has seen a store.
     pub(crate) has_states: Option<bool>,
-    /// `None` unless the test has asked for faults of the store. True if the world has seen a database.
+    /// `None` unless the test has asked for faults of the store. True if they could strike a database.
     pub(crate) has_store_faults: Option<bool>,
 }
 
@@ -248,6 +248,7 @@ impl<'a> Run<'a> {
         let conditions = take_conditions();
         let mut seen = Seen { history, starts_late, conditions, failed_start, ..Seen::default() };
         self.note_use_of_store(&mut seen);
+        self.forget_spared_faults();
         // A process whose machine ends reports nothing more.
         let kernels: Vec<_> = self.machines.iter_mut().flat_map(Machine::destroy).collect();
         self.shared.drop_oracles();

@@ -11,7 +11,7 @@ use crate::chance::Chance;
 /// own SQL. A statement then fails as interrupted, and a commit with an unknown outcome as an error of the disk.
 ///
 /// In [PostgreSQL](crate::World::postgres), a call fails by the reset of its connection, and a cut stalls that.
-/// In both of these real databases, only commits have unknown outcomes.
+/// In both of these real databases, only commits have unknown outcomes. SQLite needs a write-ahead log for them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

@@ -286,7 +286,7 @@ impl World {
     /// assert!(outcome.ok, "{outcome}");
     /// ```
     pub fn plan(mut self, plan: Plan) -> Self {
-        self.plan = Some(plan);
+        (self.plan, self.spares_files) = (Some(plan), false);
         self
     }
 

@@ -6,8 +6,8 @@ use crate::assertions::Conditions;
 use crate::run::Seen;
 use crate::turns::Coverage;
 
-const NO_STORE: &str = "the world has seen no database: use `Host::store`, `World::postgres`, or a \
-                        file of SQLite with the feature `app` of umbel-sims";
+const NO_STORE: &str = "the world has seen no database for that: use `Host::store`, `World::postgres`, or a file \
+                        of SQLite with a write-ahead log and the feature `app` of umbel-sims";
 
 /// The parts of a program that its seeds have exercised.
 #[derive(Default)]

@@ -24,7 +24,7 @@ impl Statement<'_> {
             || self.is_read_only && !word.is_some_and(|it| it.eq_ignore_ascii_case("ROLLBACK"))
     }
 
-    fn access(&self) -> Access {
+    pub(crate) fn access(&self) -> Access {
         if self.is_read_only { self.transaction.unwrap_or(Access::Read) } else { Access::Write }
     }
 }
@@ -50,11 +50,11 @@ impl Caller {
         false
     }
 
-    /// Notes a commit that has taken effect. Returns `false` if it has to fail all the same.
-    pub(crate) fn has_committed(&self) -> bool {
+    /// Notes a commit that has taken effect. Returns `false` if it `can_fail`, and has to fail all the same.
+    pub(crate) fn has_committed(&self, can_fail: bool) -> bool {
         let Kernel { shared, place, .. } = &*self.kernel;
         shared.store().databases.commits_to_files += 1;
-        let is_lost = self.meets_faults() && {
+        let is_lost = can_fail && self.meets_faults() && {
             let mut store = shared.store();
             store.refusal(place.machine, Access::Read).is_some()
                 || store.loses_commit(place.machine)

@@ -5,6 +5,8 @@ use std::io;
 
 use crate::host::Host;
 
+pub(crate) const LOCKED: &str = "";
+
 pub(crate) enum Server {}
 
 pub(crate) enum Backends {}

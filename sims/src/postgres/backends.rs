@@ -12,7 +12,7 @@ use socket2::SockRef;
 use tokio::sync::Notify;
 
 use super::control::{Report, Resume};
-use super::protocol::{self, Messages};
+use super::observer::Observer;
 use crate::chance::Chance;
 use crate::kernel::unsimulated;
 
@@ -36,7 +36,7 @@ pub(crate) struct Backends {
     /// A number that grows with each commit.
     commits: u64,
     /// The backend of the simulator's own queries.
-    observer: Option<Id>,
+    pub(super) observer: Option<Observer>,
 }
 
 /// The number of a connection.
@@ -156,32 +156,6 @@ impl Backends {
             }
         }
         Ok(())
-    }
-
-    /// Runs SQL of the simulator, which must not wait. Returns the first column of its rows, or the state of its error.
-    pub(crate) fn query(&mut self, sql: &str) -> io::Result<Result<Vec<String>, String>> {
-        let id = match self.observer {
-            Some(id) => id,
-            None => self.open_observer()?,
-        };
-        self.send(id, &protocol::query(sql))?;
-        let output = self.take_output(id);
-        // A program can end all sessions.
-        if output.has_ended {
-            self.remove(id);
-            self.open_observer()?;
-            return self.query(sql);
-        }
-        Ok(protocol::rows(Messages::default().add(&output.bytes)))
-    }
-
-    fn open_observer(&mut self) -> io::Result<Id> {
-        let (id, _) = self.open()?;
-        self.send(id, &protocol::startup())?;
-        if self.take_output(id).has_ended {
-            return Err(io::Error::other("PostgreSQL refuses the simulator's connection"));
-        }
-        Ok(*self.observer.insert(id))
     }
 
     fn backend(&mut self, id: Id) -> &mut Backend {

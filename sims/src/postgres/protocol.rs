@@ -95,9 +95,9 @@ pub(super) fn query(sql: &str) -> Vec<u8> {
 }
 
 /// Returns the first column of each row of an answer, or the state of its error.
-pub(super) fn rows(answer: Vec<Message>) -> Result<Vec<String>, String> {
+pub(super) fn rows(answer: &mut [Message]) -> Result<Vec<String>, String> {
     let mut rows = Vec::new();
-    for mut message in answer {
+    for message in answer {
         match message.kind {
             b'E' => return Err(message.error().0),
             b'D' => {

@@ -20,13 +20,14 @@ const SHIM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/shim.so"));
 const START_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The processes beside the backends do not follow the world. These settings leave them no work that a query could notice.
-const SETTINGS: [&str; 15] = [
+const SETTINGS: [&str; 16] = [
     "autovacuum=off",
     "bgwriter_lru_maxpages=0",
     "checkpoint_timeout=1d",
     "max_logical_replication_workers=0",
     "max_parallel_maintenance_workers=0",
     "max_parallel_workers_per_gather=0",
+    "max_wal_size=100GB",
     "timezone=UTC",
     "listen_addresses=",
     "max_connections=300",
@@ -48,6 +49,12 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server. It also ends with the calling thread.
     pub(crate) fn start(seed: u64) -> Result<(Self, Backends), String> {
+        if SHIM.is_empty() {
+            return Err(
+                "umbel-sims could not link its library for the server: `cargo build -vv` shows why"
+                    .into(),
+            );
+        }
         let installation = Installation::find()?;
         Self::start_of(&installation, seed).map_err(|why| why.to_string())
     }

@@ -34,6 +34,7 @@ const CLOCK_REALTIME: c_int = 0;
 const CLOCK_MONOTONIC: c_int = 1;
 const READ_AND_WRITE: c_int = 3;
 const SHARED_AND_ANONYMOUS: c_int = 0x21;
+const RTLD_DEFAULT: isize = 0;
 const RTLD_NEXT: isize = -1;
 
 /// A `timeval` or a `timespec`: seconds, and their fraction.
@@ -127,11 +128,8 @@ impl Process {
         let path = std::env::var_os(SOCKET_VARIABLE).unwrap_or_default();
         let Ok(control) = UnixStream::connect(path) else { _exit(1) };
         self.control.set(Some(Box::leak(Box::new(control))));
-        // SAFETY: the entry is within the table, and the variable is a 64-bit number.
-        unsafe {
-            self.real_id(self.connections.get()).write((self.real().getpid)());
-            self.commit_end.set((symbol(0, c"XactLastCommitEnd"), 0));
-        }
+        // SAFETY: the entry is within the table.
+        unsafe { self.real_id(self.connections.get()).write((self.real().getpid)()) };
         self.alarm.set(NEVER);
         self.has_run.set(true);
         self.await_world();
@@ -213,7 +211,13 @@ unsafe extern "C" fn accept(fd: c_int, address: *mut c_void, length: *mut c_void
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fork() -> c_int {
     PROCESS.with(|it| {
+        // The first fork comes before the server is ready, so its start fails if a symbol is missing.
         if it.ids.get().is_null() {
+            // SAFETY: the variable is a 64-bit number, and the function is not called.
+            unsafe {
+                it.commit_end.set((symbol(RTLD_DEFAULT, c"XactLastCommitEnd"), 0));
+                symbol::<*const c_void>(RTLD_NEXT, c"RAND_bytes");
+            }
             let bytes = IDS_MAX * size_of::<c_int>();
             // SAFETY: the mapping is new.
             let ids =

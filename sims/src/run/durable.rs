@@ -49,15 +49,31 @@ impl Run<'_> {
     }
 
     /// Notes whether the states and the faults that the test has asked for have had a database.
-    pub(super) fn note_use_of_store(&mut self, seen: &mut Seen) {
-        let asks_faults = self.world.asks_store_faults();
-        if self.uses_only_real_databases() && !asks_faults && !self.world.has_postgres {
-            // These have struck nothing, but would in a test that lists the plan.
+    pub(super) fn note_use_of_store(&self, seen: &mut Seen) {
+        let needs_commit = |it: &AnyFault| match it {
+            AnyFault::Store(it) => {
+                matches!(it, StoreFault::LosesAnswers { .. } | StoreFault::Delays { .. })
+            }
+            _ => true,
+        };
+        let store = self.shared.store();
+        let databases = &store.databases;
+        let can_strike = store.is_called()
+            || databases.commits() > 0
+            || databases.are_used && !self.plan.faults().all(|(_, it)| needs_commit(it));
+        seen.has_states = store.is_read.then(|| store.is_called() || databases.have_store());
+        seen.has_store_faults = self.world.asks_store_faults().then_some(can_strike);
+    }
+
+    /// Removes the faults that have spared SQLite. They would strike it in a test that lists the plan of this run.
+    pub(super) fn forget_spared_faults(&mut self) {
+        let world = self.world;
+        // `check` replays a seed by itself.
+        if !(world.is_checked || world.has_postgres || world.asks_store_faults())
+            && self.uses_only_real_databases()
+        {
             self.plan.remove_store_faults();
         }
-        let store = self.shared.store();
-        seen.has_states = store.is_read.then(|| store.is_called() || store.databases.have_store());
-        seen.has_store_faults = asks_faults.then(|| store.is_called() || store.databases.are_used);
     }
 
     fn uses_only_real_databases(&self) -> bool {

@@ -52,8 +52,6 @@ unsafe extern "C" fn begins(
             return 0;
         }
         let connection = ffi::sqlite3_db_handle(statement);
-        // SQLite sets its own hook after `opens`.
-        ffi::sqlite3_wal_hook(connection, Some(has_committed), null_mut());
         let writes = ffi::sqlite3_txn_state(connection, null()) == ffi::SQLITE_TXN_WRITE;
         let statement = Statement {
             sql: &CStr::from_ptr(text.cast()).to_string_lossy(),
@@ -64,6 +62,9 @@ unsafe extern "C" fn begins(
                 Access::Read
             }),
         };
+        // SQLite sets its own hook after `opens`. The argument of this one is not null during a write.
+        let mark = if statement.access() == Access::Write { connection.cast() } else { null_mut() };
+        ffi::sqlite3_wal_hook(connection, Some(has_committed), mark);
         if Caller::with(|it| Some(it.runs(&statement))) == Some(false) {
             ffi::sqlite3_interrupt(connection);
         }
@@ -72,13 +73,15 @@ unsafe extern "C" fn begins(
 }
 
 /// SQLite calls this function after a commit to a write-ahead log. Its error does not undo the commit.
+///
+/// If a program drops a statement after a row of `RETURNING`, the call comes only with its next statement.
 unsafe extern "C" fn has_committed(
-    _: *mut c_void,
+    mark: *mut c_void,
     connection: *mut ffi::sqlite3,
     database: *const c_char,
     pages: c_int,
 ) -> c_int {
-    let is_answered = Caller::with(|it| Some(it.has_committed())) != Some(false);
+    let is_answered = Caller::with(|it| Some(it.has_committed(!mark.is_null()))) != Some(false);
     if pages >= CHECKPOINT_PAGES {
         // SAFETY: the arguments are those of the hook, with which SQLite's own makes the same call.
         unsafe { ffi::sqlite3_wal_checkpoint(connection, database) };

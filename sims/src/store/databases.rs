@@ -9,7 +9,7 @@ use umbel_actors::__private::simulation::Tables;
 use umbel_durable::store::{NEVER, State};
 
 use super::committed::{Rows, StoredMail};
-use crate::postgres::Backends;
+use crate::postgres::{Backends, LOCKED};
 use crate::sqlite;
 
 /// The rows of the states and of the mail, each as an array in JSON. `None` while a table is locked.
@@ -109,8 +109,7 @@ fn read_schema(postgres: &mut Backends, schema: &str, kind: &str) -> Texts {
         );
         match postgres.query(&sql)?.as_deref().map_err(String::as_str) {
             Ok(rows) => Ok(Some(rows.to_vec())),
-            // `lock_not_available`
-            Err("55P03") => Ok(None),
+            Err(LOCKED) => Ok(None),
             // `undefined_table` and `invalid_schema_name`
             Err("42P01" | "3F000") => Ok(Some(Vec::new())),
             Err(state) => Err(format!("PostgreSQL reports the state {state}").into()),

@@ -112,7 +112,7 @@ impl History {
         turns.iter().filter_map(method).collect()
     }
 
-    /// Forgets which turns are durable, because their commits have gone to a store that the world does not see.
+    /// Forgets which turns are durable, because the world does not see each of their commits.
     pub(crate) fn forget_commits(&mut self) {
         self.calls.iter_mut().for_each(|it| it.about.stored = None);
     }

@@ -174,6 +174,36 @@ fn a_commit_whose_answer_is_lost_is_stored() {
 }
 
 #[test]
+fn a_read_does_not_fail_for_the_commit_of_an_earlier_statement() {
+    passes(|world| {
+        world_with(world, StoreFault::LosesAnswers { ms: FAULT_MS }, |host, database| async move {
+            let mut connection = database.acquire().await?;
+            wait_until(&host, FAULT_MS).await;
+            for _ in 0..20 {
+                sqlx::query("INSERT INTO sale VALUES (1) RETURNING id")
+                    .fetch_one(&mut *connection)
+                    .await?;
+                sqlx::query("SELECT id FROM sale").fetch_all(&mut *connection).await?;
+            }
+            Ok(())
+        })
+    });
+}
+
+#[test]
+fn lost_answers_of_a_file_without_a_log_fail_the_test() {
+    let report = fails(|world| {
+        let plan = Plan::new().at(0, StoreFault::LosesAnswers { ms: 100 });
+        with_idle_node(calm(world)).plan(plan).workload(|host, _| async move {
+            let url = format!("sqlite:{}/own.db?mode=rwc", host.directory().display());
+            let pool = sqlx::SqlitePool::connect(&url).await?;
+            sqlx::query("CREATE TABLE sale (id INTEGER)").execute(&pool).await.map(drop)
+        })
+    });
+    assert!(report.contains("with a write-ahead log"), "{report}");
+}
+
+#[test]
 fn the_report_of_an_ignored_error_shows_the_statement() {
     for database in databases() {
         let report = fails(|world| {

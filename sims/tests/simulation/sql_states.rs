@@ -6,10 +6,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel::App;
+use umbel::database::sqlx;
 use umbel::durable::{Durables, Failure, MemoryStore, SqlStore, Turn, When};
 use umbel_sims::{Host, Interruption, Plan, Point, ProcessFault, Snapshot, World};
 
-use crate::programs::{calm, databases, fails, passes};
+use crate::programs::{calm, databases, fails, has_postgres, passes};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Account {
@@ -132,6 +133,33 @@ fn snapshots_never_lack_a_confirmed_commit_under_faults() {
             let confirmed = *snapshot.oracle::<i64>().lock();
             expect(cents(snapshot).min(confirmed), confirmed)
         })
+    });
+}
+
+#[test]
+fn a_snapshot_keeps_its_states_while_postgres_has_them_locked() {
+    if !has_postgres() {
+        return;
+    }
+    passes(|world| {
+        let world = bank(world.postgres(), |host, app| async move {
+            app.get::<Account>("ada").add(1).await?;
+            *host.oracle::<i64>().lock() = 1;
+            for lock in ["LOCK umbel_state", "REINDEX INDEX umbel_state_pkey"] {
+                let mut transaction = app.database().begin().await?;
+                sqlx::raw_sql(lock).execute(&mut *transaction).await?;
+                // Each commit makes the next snapshot read the tables.
+                for _ in 0..3 {
+                    sqlx::raw_sql("CREATE TABLE other (); DROP TABLE other")
+                        .execute(app.database().pool())
+                        .await?;
+                }
+                transaction.commit().await?;
+            }
+            Ok(app.get::<Account>("ada").add(1).await?)
+        });
+        let world = world.plan(Plan::new()).finally("all", |it| expect(cents(it), 2));
+        world.invariant("kept", |it| expect(cents(it) >= *it.oracle::<i64>().lock(), true))
     });
 }
 
