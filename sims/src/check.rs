@@ -3,8 +3,10 @@
 mod kept;
 mod progress;
 mod summary;
+mod sweep;
 mod ticker;
 
+use std::cell::Cell;
 use std::io::Write;
 use std::panic::Location;
 use std::path::{Path, PathBuf};
@@ -15,16 +17,24 @@ use std::{env, fs, thread};
 use parking_lot::Mutex;
 
 use self::progress::Progress;
-use self::summary::Summary;
+use self::sweep::sweep;
 use crate::ambient::in_force;
 use crate::assertions::add_panic_hook;
 use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
 use crate::shrink::shrink;
 use crate::twice::Take;
-use crate::world::World;
+use crate::world::{Processes, World};
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(20);
+
+/// The number of seeds of a test that sets neither that nor a budget.
+const SEEDS: u64 = 100;
+
+thread_local! {
+    /// The number of this test's calls of [`search`]. Its processes count them too, to find their own.
+    static SEARCHES: Cell<u64> = const { Cell::new(0) };
+}
 
 /// Tests a program under many schedules and faults. `build` adds the program to the world of each seed.
 ///
@@ -43,14 +53,44 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(20);
 /// |---|---|
 /// | `UMBEL_SEED=13` | runs only this seed, and writes its trace for Perfetto |
 /// | `UMBEL_SEEDS=5000` | runs this number of seeds |
+/// | `UMBEL_SECONDS=600` | runs new seeds for this real time |
+///
+/// All runs share the test's process, and so its statics. [`search`] avoids that.
 ///
 /// # Panics
 /// Panics with the report of the smallest run that fails, if a condition of
 /// [`sometimes!`](crate::sometimes) never holds, and in the cases of [`World::run`].
 #[track_caller]
 pub fn check(build: impl Fn(World) -> World + Sync) {
-    let source = Location::caller().file();
-    match Test::from_environment(source).and_then(|test| test.run(&build)) {
+    conclude(Test::from_environment(Location::caller().file()).and_then(|test| test.run(&build)));
+}
+
+/// Tests a program as [`check`] does, but gives each run a process of its own.
+///
+/// So a static, such as an HTTP client or a logger, serves only one run, although all machines of that run share it.
+/// The processes have no proxy. A third of the seeds also let SQLite fail.
+///
+/// ```
+/// umbel_sims::search(|world| {
+///     world.seeds(2).nodes(2, |host| async move { host.node().start().await })
+/// });
+/// ```
+///
+/// Each process runs the test from its beginning to this call, so the code before it must be quick and repeatable.
+/// A run cannot change a variable of the test: use an [invariant](World::invariant) or
+/// [`sometimes!`](crate::sometimes). The output of a run is shown only with `UMBEL_SEED`.
+///
+/// # Panics
+/// Panics in the cases of [`check`], and if the process of a run ends without a result.
+#[track_caller]
+pub fn search(build: impl Fn(World) -> World + Sync) {
+    let test = Test::from_environment(Location::caller().file());
+    conclude(test.and_then(|test| test.in_processes().run(&build)));
+}
+
+#[track_caller]
+fn conclude(result: Result<String, String>) {
+    match result {
         Ok(summary) => println!("{summary}"),
         Err(report) => panic!("{report}"),
     }
@@ -65,6 +105,10 @@ pub struct Test {
     pub seed: Option<u64>,
     /// The number of seeds, instead of the world's.
     pub seeds: Option<u64>,
+    /// The real time for seeds, instead of the world's time and number.
+    pub budget: Option<Duration>,
+    /// `Some` if each run has a process of its own.
+    pub processes: Option<Processes>,
     /// The file of the kept failures.
     pub kept: Option<PathBuf>,
     /// The file for Perfetto.
@@ -82,8 +126,7 @@ impl Test {
             };
             text.map(parse).transpose()
         };
-        // Rust names the thread of a test after the test.
-        let test = thread::current().name().unwrap_or("main").to_owned();
+        let test = test_name();
         let words = env::args_os().map(|it| format!("'{}'", it.display()));
         let command = if test == "main" {
             words.collect::<Vec<_>>().join(" ")
@@ -103,9 +146,22 @@ impl Test {
             command,
             seed: number("UMBEL_SEED")?,
             seeds: number("UMBEL_SEEDS")?,
+            budget: number("UMBEL_SECONDS")?.map(Duration::from_secs),
+            processes: None,
             kept,
             trace,
         })
+    }
+
+    /// Gives each run a process of its own.
+    #[must_use]
+    pub fn in_processes(self) -> Self {
+        let arguments = match &*test_name() {
+            "main" => env::args_os().skip(1).collect(),
+            test => [test, "--exact", "--include-ignored", "--nocapture"].map(Into::into).into(),
+        };
+        let (call, shows_output) = (SEARCHES.replace(SEARCHES.get() + 1), self.seed.is_some());
+        Self { processes: Some(Processes { arguments, call, shows_output }), ..self }
     }
 
     /// Runs the test, and returns its summary.
@@ -115,9 +171,11 @@ impl Test {
     pub fn run(&self, build: &(dyn Fn(World) -> World + Sync)) -> Result<String, String> {
         in_force().map_err(|why| why.to_string())?;
         let hook = add_panic_hook();
-        let test = thread::current().name().unwrap_or("main").to_owned();
-        let progress = Mutex::new(Progress::Starting);
-        let seeds = self.seeds.unwrap_or_else(|| build(World::new(0)).checked().seeds);
+        let world = |seed| build(World::new(seed)).checked().in_processes(self.processes.as_ref());
+        if let Some(processes) = self.processes.as_ref().filter(|_| Processes::is_child()) {
+            return processes.answer(world).map(|()| String::new()).map_err(|why| why.to_string());
+        }
+        let (test, progress) = (test_name(), Mutex::new(Progress::Starting));
         let report = |elapsed: Duration| {
             let progress = progress.lock().to_string();
             let hint = if cfg!(debug_assertions) { "; `--release` is faster" } else { "" };
@@ -128,19 +186,16 @@ impl Test {
                 elapsed.as_secs()
             );
         };
-        let summary =
-            ticker::during(PROGRESS_EVERY, report, || self.run_seeds(build, seeds, &progress))?;
+        let summary = ticker::during(PROGRESS_EVERY, report, || self.run_seeds(&world, &progress))?;
         let replaced = "FAIL: the panic hook was replaced, so panics were missed: let yours call the one from `take_hook`";
         hook.upgrade().map(|_| summary).ok_or(replaced.into())
     }
 
     fn run_seeds(
         &self,
-        build: &(dyn Fn(World) -> World + Sync),
-        seeds: u64,
+        world: &(dyn Fn(u64) -> World + Sync),
         progress: &Mutex<Progress>,
     ) -> Result<String, String> {
-        let world = |seed| build(World::new(seed)).checked();
         if world(1).seed != 1 || world(0).seed != 0 {
             return Err("all seeds would be equal: build on the world that `check` passes".into());
         }
@@ -169,12 +224,13 @@ impl Test {
             (0..2).try_for_each(|_| judge(&world))?;
             return Ok(format!("seed {seed} passed{}", self.write_trace(&world)));
         }
+        let (seeds, budget) = self.limits(&world(0));
         if seeds == 0 {
             return Err("a test needs at least one seed".into());
         }
         *progress.lock() = Progress::Seeds { done: 0, all: seeds };
         let unreduced = OnceLock::new();
-        let (summary, failed) = sweep(seeds, &world, &|world, outcome| {
+        let (summary, failed) = sweep(seeds, budget, world, &|world, outcome| {
             if outcome.ok {
                 progress.lock().count();
             } else {
@@ -193,6 +249,15 @@ impl Test {
             repeated if repeated.ok => summary.verdict(),
             repeated => Err(repeated.to_string()),
         }
+    }
+
+    /// Returns the number of seeds and their real time. Each variable replaces both settings of the world.
+    fn limits(&self, world: &World) -> (u64, Option<Duration>) {
+        let (seeds, budget) = match (self.seeds, self.budget) {
+            (None, None) => (world.seeds, world.budget),
+            limits => limits,
+        };
+        (seeds.unwrap_or(budget.map_or(SEEDS, |_| u64::MAX)), budget)
     }
 
     /// Keeps and prints a failure before its reduction, during which the test may be ended.
@@ -263,42 +328,16 @@ impl Test {
     /// Writes the file for Perfetto, and returns a line about it.
     fn write_trace(&self, world: &World) -> String {
         let Some(path) = &self.trace else { return String::new() };
-        let (outcome, seen) = world.clone().with_story().take(Take::First);
-        let trace = seen.history.to_chrome_trace(Duration::from_secs_f64(outcome.sim_seconds));
-        match fs::write(path, trace.to_string()) {
+        let mut world = world.clone().with_story();
+        world.draws_trace = true;
+        match fs::write(path, world.take(Take::First).1.perfetto.unwrap_or_default()) {
             Ok(()) => format!("\nthe whole run, for Perfetto: {}", path.display()),
             Err(why) => format!("\ncannot write {}: {why}", path.display()),
         }
     }
 }
 
-/// Runs seeds on all processors until one fails. Returns the lowest that does.
-fn sweep(
-    seeds: u64,
-    world: &(dyn Fn(u64) -> World + Sync),
-    after_each: &(dyn Fn(&World, &Outcome) + Sync),
-) -> (Summary, Option<Outcome>) {
-    let (left, summary) = (Mutex::new(0..seeds), Mutex::new(Summary::default()));
-    let work = || {
-        let failed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            std::iter::from_fn(|| left.lock().next()).find_map(|seed| {
-                let world = world(seed);
-                let (outcome, seen) = world.take(Take::First);
-                summary.lock().add(seen);
-                after_each(&world, &outcome);
-                (!outcome.ok).then_some(outcome)
-            })
-        }));
-        *left.lock() = 0..0;
-        failed
-    };
-    let failed = thread::scope(|scope| {
-        let processors = thread::available_parallelism().map_or(1, usize::from);
-        let workers: Vec<_> = (0..processors).map(|_| scope.spawn(work)).collect();
-        let ended = workers.into_iter().map(|it| it.join().flatten());
-        ended
-            .filter_map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .min_by_key(|it| it.seed)
-    });
-    (summary.into_inner(), failed)
+/// Returns the name of the running test. Rust gives it to the test's thread.
+fn test_name() -> String {
+    thread::current().name().unwrap_or("main").to_owned()
 }

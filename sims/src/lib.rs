@@ -1,7 +1,7 @@
 //! Deterministic simulation of clustered applications. Real nodes run on simulated machines, networks,
 //! clocks and disks. A seed determines the faults, invariants detect failures, and every run can be replayed.
 //!
-//! Start with [`check()`] and [`World`]. The [`guide`] explains it with the example of a bank.
+//! Start with [`search`] and [`World`]. The [`guide`] explains it with the example of a bank.
 //!
 //! ```
 //! use umbel_sims::{Faults, World};
@@ -20,7 +20,8 @@
 //! # Where things are
 //! | type or module | purpose |
 //! |---|---|
-//! | [`check()`], [`sometimes!`] | a test of many seeds, and the cases that it must reach |
+//! | `simulation`, `Client` | a short test of an application's routes, with the feature `app` |
+//! | [`search`], [`check()`], [`sometimes!`] | a test of many seeds, and the cases that it must reach |
 //! | [`World`] | the nodes, faults and invariants of a simulation |
 //! | [`Host`] | a program's access to its machine |
 //! | [`Fault`], [`Faults`] | faults of machines, disks and the network, drawn or listed |
@@ -58,6 +59,10 @@ mod chance;
 #[cfg(all(unix, feature = "command"))]
 pub mod chaos;
 mod check;
+#[cfg(target_os = "linux")]
+mod child;
+#[cfg(feature = "app")]
+mod client;
 mod context;
 pub mod decisions;
 mod directories;
@@ -101,6 +106,7 @@ mod progress;
 mod record;
 mod run;
 mod scenarios;
+mod seen;
 mod shared;
 mod shrink;
 mod snapshot;
@@ -130,7 +136,9 @@ pub mod guide {}
 
 pub use admission::NotAdmitted;
 pub use ambient::{NotInForce, in_force};
-pub use check::check;
+pub use check::{check, search};
+#[cfg(feature = "app")]
+pub use client::{Client, Request, Response};
 pub use disk::{DISK_BYTES, Disk, FailedSync, Losses, SimStorage};
 pub use fault::{Fault, Faults, NotFaults, Planned};
 pub use host::Host;
@@ -145,6 +153,22 @@ pub use snapshot::Snapshot;
 pub use standing::Standing;
 pub use store::{Committed, SimStore, StoredMail};
 pub use store_fault::StoreFault;
+/// Makes a test of an `async fn` that is the [`Client`] of simulated applications. Needs the feature `app`.
+///
+/// The arguments are calls of [`World`]'s methods:
+///
+/// ```
+/// # fn shop() -> umbel::app::AppBuilder { umbel::App::builder("shop") }
+/// #[umbel_sims::simulation(apps(3, shop), postgres(), seeds(20))]
+/// async fn an_unknown_order_is_not_found(client: umbel_sims::Client) {
+///     assert_eq!(client.get("/orders/7").await.status, 404);
+/// }
+/// ```
+///
+/// This test calls [`search`] with `world.apps(3, shop).postgres().seeds(20).client(..)`. On a platform without
+/// simulation, it is ignored with that reason.
+#[cfg(feature = "app")]
+pub use umbel_derive::simulation;
 pub use world::{MACHINES_MAX, World};
 
 /// Items for Umbel's own crates. They can change in any release.
@@ -155,4 +179,5 @@ pub mod __private {
     pub use crate::mutant::Mutant;
     pub use crate::record::Recorded;
     pub use crate::scenarios::actors::Recorder;
+    pub use crate::world::Processes;
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::decisions::Decisions;
 use crate::fault::Planned;
@@ -13,7 +13,7 @@ use crate::turns::{CALL, HTTP, LOG, SQL, SUSPECT};
 use crate::twice::SAME_EVERY_TIME;
 
 /// A violation of an invariant.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Violation {
     /// The name of the invariant.
     pub invariant: String,

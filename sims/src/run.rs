@@ -17,7 +17,7 @@ use umbel_actors::__private::simulation::{Simulator, simulate};
 
 use self::operator::Operator;
 use crate::ambient::{Breach, Runtimes, take_breaches};
-use crate::assertions::{Conditions, Panic, take_conditions, with_panics};
+use crate::assertions::{Panic, take_conditions, with_panics};
 use crate::chance::Chance;
 use crate::disk::TimedSyncs;
 use crate::episode::Episode;
@@ -34,11 +34,12 @@ use crate::outcome::Outcome;
 use crate::plan::{AnyFault, Plan};
 use crate::postgres::Backends;
 use crate::progress::Progress;
+use crate::seen::Seen;
 use crate::shared::Shared;
 use crate::sqlite;
 use crate::standing::Standing;
 use crate::store::{Databases, Server};
-use crate::turns::{History, Observer, Scheduler};
+use crate::turns::{Observer, Scheduler};
 use crate::world::{Workload, World};
 
 /// Interval between two checks of the invariants.
@@ -49,21 +50,6 @@ const STARTS_AGAIN: Duration = Duration::from_secs(1);
 
 /// Time for which everything must stay healthy.
 const STAYS: Duration = Duration::from_secs(1);
-
-/// The observations of a run for which its [`Outcome`] has no field.
-#[derive(Default)]
-pub(crate) struct Seen {
-    pub(crate) history: History,
-    pub(crate) conditions: Conditions,
-    /// The reason why a program last failed to start.
-    pub(crate) failed_start: Option<String>,
-    /// True if faults were drawn, and ended before any program had started or any turn had begun.
-    pub(crate) starts_late: bool,
-    /// `None` unless an invariant has asked for durable states. True if the world has seen a store.
-    pub(crate) has_states: Option<bool>,
-    /// `None` unless the test has asked for faults of the store. True if they could strike a database.
-    pub(crate) has_store_faults: Option<bool>,
-}
 
 /// A running world.
 pub(crate) struct Run<'a> {
@@ -98,7 +84,7 @@ impl<'a> Run<'a> {
         let machines = world.programs.len() + world.clients.len() + world.outside.len();
         let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
         let mut store = Server::new(world.seed, &plan, world.mutant);
-        store.databases = Databases::new(world.asks_store_faults(), postgres);
+        store.databases = Databases::new(world.files_have_faults(), postgres);
         let shared = Shared::new(network, store, world.mutant);
         shared.plan().clone_from(&plan);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
@@ -246,7 +232,16 @@ impl<'a> Run<'a> {
         let failed_start = self.failure.take().map(|(_, why)| why);
         let starts_late = was_starting && history.begins_late() && self.world.draws_faults();
         let conditions = take_conditions();
-        let mut seen = Seen { history, starts_late, conditions, failed_start, ..Seen::default() };
+        let mut seen = Seen {
+            coverage: history.coverage(),
+            conditions,
+            overdue: history.overdue.take(),
+            refused: history.refused.take(),
+            failed_start,
+            starts_late,
+            perfetto: self.world.draws_trace.then(|| history.to_chrome_trace(self.now).to_string()),
+            ..Seen::default()
+        };
         self.note_use_of_store(&mut seen);
         self.forget_spared_faults();
         // A process whose machine ends reports nothing more.
@@ -254,7 +249,7 @@ impl<'a> Run<'a> {
         self.shared.drop_oracles();
         if kernels.iter().map(|it| it.end_threads()).sum::<usize>() > 0 {
             let why = "a thread did not end with its process: it stays blocked, also for later seeds if a static has it";
-            seen.history.refused.get_or_insert(why.into());
+            seen.refused.get_or_insert(why.into());
         }
         drop(std::mem::take(&mut *self.shared.directories()));
         let mut network = self.shared.network();
@@ -272,13 +267,11 @@ impl<'a> Run<'a> {
             faults: self.plan.basic(),
             lines: trace.take_lines(),
         };
-        if let Some((first, refused)) =
-            outcome.violations.first_mut().zip(seen.history.refused.as_ref())
-        {
+        if let Some((first, refused)) = outcome.violations.first_mut().zip(seen.refused.as_ref()) {
             first.what += &format!(" ({refused})");
         }
         if self.world.tells_story {
-            seen.history.tell(&mut outcome.lines);
+            history.tell(&mut outcome.lines);
         }
         (outcome, seen)
     }

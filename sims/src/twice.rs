@@ -1,5 +1,7 @@
 //! Runs a seed twice. If the two runs differ, something in them depends on more than the seed.
 
+use serde::{Deserialize, Serialize};
+
 use crate::outcome::{Outcome, Violation};
 use crate::trace::at_seconds;
 
@@ -10,7 +12,7 @@ pub(crate) const SAME_EVERY_TIME: &str = "same-every-time";
 const COMPARISONS_MAX: usize = 3;
 
 /// The first or the second of two runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Take {
     First,
     /// In a strict world, the operating system returns other values in this run.

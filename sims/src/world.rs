@@ -5,6 +5,7 @@ mod apps;
 mod drawing;
 mod outside;
 mod postgres;
+mod processes;
 mod running;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use futures_util::FutureExt;
 use umbel_actors::System;
 use umbel_cluster::Node;
 
+pub use self::processes::Processes;
 use crate::fault::Faults;
 use crate::fleet::{LEASES_KEPT, LEAVES_CLEAN};
 use crate::host::Host;
@@ -63,7 +65,7 @@ pub struct World {
     /// The faults that replace all others.
     plan: Option<Plan>,
     /// True if that plan repeats drawn faults, and the test has asked for none of the store.
-    spares_files: bool,
+    is_plan_drawn: bool,
     /// The number of the machines that run an application.
     apps: usize,
     /// The step of the world's clock, a divisor of 100 ms. A packet arrives in a later step than it was
@@ -83,12 +85,17 @@ pub struct World {
     pub(crate) replay: Option<String>,
     /// True if the lines include calls and logs.
     pub(crate) tells_story: bool,
-    /// True under [`check`](crate::check()).
+    /// True if the run is drawn for Perfetto.
+    pub(crate) draws_trace: bool,
+    /// `Some` under [`search`](crate::search()).
+    processes: Option<Arc<Processes>>,
+    /// True under [`check`](crate::check()) and `search`.
     pub(crate) is_checked: bool,
     pub(crate) is_strict: bool,
     /// True if killed processes run no destructors, whatever the plan says.
     pub(crate) skips_destructors: bool,
-    pub(crate) seeds: u64,
+    pub(crate) seeds: Option<u64>,
+    pub(crate) budget: Option<Duration>,
     pub(crate) allowed_panics: Vec<String>,
 }
 
@@ -115,7 +122,7 @@ impl World {
             network_faults: 0,
             store_faults: 0,
             plan: None,
-            spares_files: false,
+            is_plan_drawn: false,
             apps: 0,
             step: Duration::from_millis(1),
             lasts: Duration::from_secs(10),
@@ -130,10 +137,13 @@ impl World {
             replay: None,
             explores: true,
             tells_story: false,
+            draws_trace: false,
+            processes: None,
             is_checked: false,
             is_strict: false,
             skips_destructors: false,
-            seeds: 100,
+            seeds: None,
+            budget: None,
             allowed_panics: Vec::new(),
         }
     }
@@ -286,7 +296,7 @@ impl World {
     /// assert!(outcome.ok, "{outcome}");
     /// ```
     pub fn plan(mut self, plan: Plan) -> Self {
-        (self.plan, self.spares_files) = (Some(plan), false);
+        (self.plan, self.is_plan_drawn) = (Some(plan), false);
         self
     }
 
@@ -355,9 +365,18 @@ impl World {
         })
     }
 
-    /// Sets the number of seeds that [`check`](crate::check()) runs. Default: 100.
+    /// Sets the number of seeds that [`check`](crate::check()) runs. Default: 100, or as many as a
+    /// [budget](World::budget) allows.
     pub fn seeds(mut self, count: u64) -> Self {
-        self.seeds = count;
+        self.seeds = Some(count);
+        self
+    }
+
+    /// Sets the real time after which [`check`](crate::check()) begins no further seed. At least one seed runs.
+    ///
+    /// The running seeds, the check of determinism and the reduction of a failure take their time after that.
+    pub fn budget(mut self, time: Duration) -> Self {
+        self.budget = Some(time);
         self
     }
 

@@ -28,6 +28,7 @@ impl fmt::Display for Progress {
             Self::Starting => f.write_str("the world is being built"),
             Self::Kept(seed) => write!(f, "the kept failure of seed {seed} is running"),
             Self::Only(seed) => write!(f, "seed {seed} is still running"),
+            Self::Seeds { done, all: u64::MAX } => write!(f, "{done} seeds have run"),
             Self::Seeds { done, all } => write!(f, "{done} of {all} seeds have run"),
             Self::Failed(seed) => write!(f, "seed {seed} has failed, and others are still running"),
             Self::Reducing(seed) => write!(f, "seed {seed} is being reduced"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::assertions::Conditions;
-use crate::run::Seen;
+use crate::seen::Seen;
 use crate::turns::Coverage;
 
 const NO_STORE: &str = "the world has seen no database for that: use `Host::store`, `World::postgres`, or a file \
@@ -30,14 +30,14 @@ impl Summary {
         self.late_starts += u64::from(seen.starts_late);
         self.has_states = self.has_states.max(seen.has_states);
         self.has_store_faults = self.has_store_faults.max(seen.has_store_faults);
-        seen.history.add_to(&mut self.coverage);
-        self.refused = self.refused.take().into_iter().chain(seen.history.refused).min();
+        self.coverage.add(seen.coverage);
+        self.refused = self.refused.take().into_iter().chain(seen.refused).min();
         for (name, has_held) in seen.conditions {
             *self.conditions.entry(name).or_default() |= has_held;
         }
         for (kind, text) in [
             ("a start that failed", seen.failed_start),
-            ("a shutdown that did not end", seen.history.overdue),
+            ("a shutdown that did not end", seen.overdue),
         ] {
             let Some(text) = text else { continue };
             let (count, least) = self.troubles.remove(kind).unwrap_or((0, text.clone()));
@@ -65,8 +65,11 @@ impl Summary {
         let lists: [(_, Vec<_>); 4] = [
             ("FAIL: these conditions of `sometimes!` never held", conditions(false).collect()),
             ("conditions that held", conditions(true).collect()),
-            ("methods that never ran", known.difference(ran).copied().collect()),
-            ("methods that no fault interrupted", ran.difference(interrupted).copied().collect()),
+            ("methods that never ran", known.difference(ran).map(String::as_str).collect()),
+            (
+                "methods that no fault interrupted",
+                ran.difference(interrupted).map(String::as_str).collect(),
+            ),
         ];
         let mut text = format!("{} seeds passed", self.seeds);
         for (title, names) in lists.iter().filter(|(_, names)| !names.is_empty()) {

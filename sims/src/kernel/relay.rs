@@ -34,6 +34,8 @@ pub(super) struct Relay {
     request: Mutex<Option<String>>,
     /// True if the socket has `SO_KEEPALIVE`, or has sent data to a lost peer.
     pub(super) probes: AtomicBool,
+    /// True if the program has closed the socket with a reset.
+    pub(super) resets: AtomicBool,
     pub(super) error: Mutex<Option<i32>>,
 }
 
@@ -50,6 +52,7 @@ impl Relay {
             closed: Notify::new(),
             request: Mutex::default(),
             probes: AtomicBool::new(false),
+            resets: AtomicBool::new(false),
             error: Mutex::default(),
         }))
     }
@@ -108,7 +111,7 @@ impl Relay {
         }
     }
 
-    /// Returns `true` when the program has closed the socket, and `false` when an answer is lost.
+    /// Returns `true` when the program has closed the socket, and `false` when it has reset it or an answer is lost.
     async fn send(
         &self,
         stream: &mut WriteHalf<SimStream>,
@@ -133,6 +136,9 @@ impl Relay {
                 // The program's next write fails. Reading on makes room for it.
                 self.shut_down(Shutdown::Read);
             }
+        }
+        if self.resets.load(Ordering::Relaxed) {
+            return false;
         }
         let _ = stream.shutdown().await;
         self.closed.notified().await;

@@ -31,7 +31,7 @@ struct State {
     local: Option<SocketAddr>,
     peer: Option<SocketAddr>,
     listener: Option<Listener>,
-    /// The values of options by their levels and names. Only `SO_KEEPALIVE` has an effect.
+    /// The values of options by their levels and names. Only `SO_KEEPALIVE`, and `SO_LINGER` without a time, have an effect.
     options: BTreeMap<(i32, i32), Vec<u8>>,
 }
 
@@ -220,6 +220,11 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
+        let linger = self.state.get_mut().options.get(&(libc::SOL_SOCKET, libc::SO_LINGER));
+        // Its two numbers are a switch and a time.
+        let resets = linger
+            .is_some_and(|it| matches!(it.as_chunks::<4>().0, [on, [0, 0, 0, 0]] if *on != [0; 4]));
+        self.relay.resets.store(resets, Ordering::Relaxed);
         self.relay.close();
     }
 }

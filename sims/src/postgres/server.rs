@@ -1,18 +1,18 @@
 //! The real processes of a simulated PostgreSQL.
 
 use std::os::unix::net::UnixListener;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Child;
 use std::time::Duration;
 use std::{fs, io};
 
-use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::backends::{Backends, STUCK_AFTER};
 use super::control::SOCKET_VARIABLE;
 use super::installation::Installation;
+use crate::child::end_with_this_thread;
 
 const SHIM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/shim.so"));
 
@@ -74,7 +74,7 @@ impl Server {
         let output = fs::File::create(&log)?;
         command.env("LD_PRELOAD", &shim).env(SOCKET_VARIABLE, &control);
         command.stdout(output.try_clone()?).stderr(output);
-        end_with_this_thread(&mut command);
+        end_with_this_thread(&mut command, Signal::QUIT);
         let mut server = Self { process: command.spawn()?, folder };
         if let Err(why) = server.wait_until_ready(&data, &shim) {
             return Err(io::Error::other(format!("{why}\n{}", fs::read_to_string(log)?)));
@@ -120,11 +120,4 @@ impl Drop for Server {
             let _ = self.process.wait();
         }
     }
-}
-
-/// Keeps a server from outliving a test that is killed.
-#[allow(unsafe_code, reason = "std has no other way to run a call in the child")]
-fn end_with_this_thread(command: &mut Command) {
-    // SAFETY: the closure makes one system call, and does not allocate.
-    unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::QUIT))?)) };
 }

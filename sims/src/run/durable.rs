@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{LOOK, Run, Seen};
+use super::{LOOK, Run};
 use crate::invariants::{FEEDS_CATCH_UP, FEEDS_EXACT, disagreement};
 use crate::plan::AnyFault;
 use crate::process_fault::Point;
+use crate::seen::Seen;
 use crate::standing::Standing;
 use crate::store::wall_ms;
 use crate::store_fault::StoreFault;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use umbel_actors::__private::simulation::{About, Called};
 
 /// Time after the end of a turn in which its commit or its answer is usually still in transit.
@@ -68,14 +69,23 @@ pub(super) struct Event {
 }
 
 /// The parts of a program that runs have exercised.
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Coverage {
     /// All methods of the interfaces of which any has run.
-    pub(crate) known: BTreeSet<&'static str>,
-    pub(crate) ran: BTreeSet<&'static str>,
-    pub(crate) interrupted: BTreeSet<&'static str>,
+    pub(crate) known: BTreeSet<String>,
+    pub(crate) ran: BTreeSet<String>,
+    pub(crate) interrupted: BTreeSet<String>,
     /// The number of runs in which no turn ran between the first fault and the end of all.
     pub(crate) idle_runs: u64,
+}
+
+impl Coverage {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.known.extend(other.known);
+        self.ran.extend(other.ran);
+        self.interrupted.extend(other.interrupted);
+        self.idle_runs += other.idle_runs;
+    }
 }
 
 impl Call {
@@ -133,17 +143,18 @@ impl History {
         self.calls.first().is_some_and(|it| it.began >= self.faults_end)
     }
 
-    pub(crate) fn add_to(&self, coverage: &mut Coverage) {
+    pub(crate) fn coverage(&self) -> Coverage {
+        let mut coverage = Coverage::default();
         for call in &self.calls {
             let Some(method) = call.method else { continue };
-            if coverage.ran.insert(call.about.message) {
-                coverage.known.extend(method.methods);
+            if coverage.ran.insert(call.about.message.into()) {
+                coverage.known.extend(method.methods.iter().map(ToString::to_string));
             }
-            coverage.interrupted.extend(call.was_interrupted.then_some(call.about.message));
+            coverage.interrupted.extend(call.was_interrupted.then(|| call.about.message.into()));
         }
         let is_met = |(at, _): &(Duration, String)| {
             self.calls.iter().any(|it| it.began < self.faults_end && it.lasts_until(*at))
         };
-        coverage.idle_runs += u64::from(!self.faults.first().is_some_and(is_met));
+        Coverage { idle_runs: u64::from(!self.faults.first().is_some_and(is_met)), ..coverage }
     }
 }

@@ -1,16 +1,20 @@
 //! Whole applications on simulated machines.
 
+use std::convert::Infallible;
+
+use futures_util::FutureExt;
 use umbel_app::{App, AppBuilder, AppError};
 use umbel_cluster::Node;
 
 use super::World;
+use crate::client::Client;
 use crate::host::Host;
 
 impl World {
     /// Adds machines that run an application as one cluster: see [`Host::app`]. Needs the feature `app`.
     ///
     /// `app` is called again after each end of a process. Without [`World::postgres`], the database is a real file of
-    /// SQLite. That fails only if the test asks for it, by [`World::store_faults`] or in a [plan](World::plan).
+    /// SQLite. Under `check`, that fails only if the test asks for it, by [`World::store_faults`] or in a [plan](World::plan).
     ///
     /// # Panics
     /// Panics if there would be more machines than [`MACHINES_MAX`](crate::MACHINES_MAX).
@@ -21,6 +25,17 @@ impl World {
     ) -> Self {
         self.apps += count;
         self.nodes(count, move |host| start(host, app()))
+    }
+
+    /// Adds a [workload](World::workload) that calls the routes of the applications. It fails the run by a panic.
+    ///
+    /// # Panics
+    /// Panics if there would be more machines than [`MACHINES_MAX`](crate::MACHINES_MAX).
+    pub fn client<F>(self, work: impl Fn(Client) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.workload(move |host, _| work(Client::new(host)).map(Ok::<_, Infallible>))
     }
 
     /// Sets the new version of the application, as [`World::upgrade_to`] does for other programs.

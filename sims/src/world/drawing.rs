@@ -52,7 +52,7 @@ impl World {
             let chance = Chance::of(self.seed, &[u64::MAX - 3]);
             plan = theme::explore(chance, plan, nodes, self.lasts.as_millis() as u64);
         }
-        if self.apps == nodes && !self.has_postgres && !self.asks_store_faults() {
+        if self.apps == nodes && !self.has_postgres && !self.files_have_faults() {
             plan.remove_store_faults();
         }
         let mut chance = Chance::of(self.seed, &[u64::MAX - 1]);
@@ -97,15 +97,20 @@ impl World {
         self.replaying(plan)
     }
 
-    /// Returns whether the test has asked for faults of the store. Those that a seed draws by default spare SQLite.
+    /// Returns whether the test has asked for faults of the store.
     pub(crate) fn asks_store_faults(&self) -> bool {
         let Some(plan) = &self.plan else { return self.store_faults > 0 };
-        !self.spares_files && plan.faults().any(|(_, it)| matches!(it, AnyFault::Store(_)))
+        !self.is_plan_drawn && plan.faults().any(|(_, it)| matches!(it, AnyFault::Store(_)))
+    }
+
+    /// Returns whether the faults of the store strike SQLite. Those that a seed draws by default do so only under `search`.
+    pub(crate) fn files_have_faults(&self) -> bool {
+        self.asks_store_faults() || self.processes.is_some()
     }
 
     /// Returns the world with a plan from one of its runs, whose faults strike as they did there.
     pub(crate) fn replaying(self, plan: Plan) -> Self {
-        Self { spares_files: !self.asks_store_faults(), plan: Some(plan), ..self }
+        Self { is_plan_drawn: !self.asks_store_faults(), plan: Some(plan), ..self }
     }
 
     /// Draws the operations of [`World::upgrade_to`]. Each version gets some time to write its data.

@@ -10,7 +10,8 @@ use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
 use crate::postgres::Server;
 use crate::progress::Progress;
-use crate::run::{Run, Seen};
+use crate::run::Run;
+use crate::seen::Seen;
 use crate::shrink;
 use crate::twice::{self, Take};
 
@@ -97,6 +98,11 @@ impl World {
         if let Err(why) = self.admits() {
             return (self.refused(&why), Seen::default());
         }
+        self.processes.as_ref().map_or_else(|| self.take_here(take), |it| it.take(self, take))
+    }
+
+    /// Runs the world in this process.
+    pub(super) fn take_here(&self, take: Take) -> (Outcome, Seen) {
         let world = self.clone();
         let mut runtimes = Runtimes::new().unwrap_or_else(|why| panic!("{why}"));
         let start = || {

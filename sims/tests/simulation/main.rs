@@ -50,6 +50,8 @@ mod presence;
 mod programs;
 mod quorum;
 mod regressions;
+#[cfg(feature = "app")]
+mod searching;
 mod servers;
 #[cfg(all(feature = "command", unix))]
 mod sigint;

@@ -1,10 +1,11 @@
 //! The macros of Umbel: the attribute `actor`, which `umbel` re-exports and documents, the derive
-//! `Message`, and `DebugAsDisplay` for the errors of its crates.
+//! `Message`, the attribute `simulation`, and `DebugAsDisplay` for the errors of its crates.
 
 mod actor;
 mod caller;
 mod crate_path;
 mod representation;
+mod simulation;
 mod since;
 
 use proc_macro::TokenStream;
@@ -16,6 +17,14 @@ use syn::{Attribute, Data, DeriveInput, Fields, LitStr, Path, parse_macro_input}
 #[proc_macro_attribute]
 pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
     actor::expand(options.into(), item.into()).into()
+}
+
+/// Makes a test of a simulated application's client. `umbel-sims` re-exports and documents it.
+#[proc_macro_attribute]
+pub fn simulation(options: TokenStream, item: TokenStream) -> TokenStream {
+    simulation::expand(options.into(), item.into())
+        .unwrap_or_else(syn::Error::into_compile_error)
+        .into()
 }
 
 /// Implements `Message`, so that actors can receive the type.

@@ -31,27 +31,10 @@ async fn main() -> Result<(), AppError> {
     counter().run().await
 }
 
-#[test]
-fn each_visit_counts_once() {
-    use std::time::Duration;
-
-    async fn send(id: u64) -> reqwest::Result<String> {
-        let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build()?;
-        let request = client.post(format!("http://n{}:8080", id % 3)).body(id.to_string());
-        request.timeout(Duration::from_secs(1)).send().await?.error_for_status()?.text().await
+#[cfg(test)]
+#[umbel_sims::simulation(apps(3, counter), seeds(5))]
+async fn each_visit_counts_once(client: umbel_sims::Client) {
+    for id in 1..=50 {
+        assert_eq!(client.post("/", id).await.text, format!("{id}\n"));
     }
-
-    umbel_sims::check(|world| {
-        world.apps(3, counter).seeds(5).workload(|_, _| async {
-            let mut id = 1;
-            while id <= 50 {
-                if let Ok(count) = send(id).await {
-                    assert_eq!(count, format!("{id}\n"));
-                    id += 1;
-                }
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            reqwest::Result::Ok(())
-        })
-    });
 }

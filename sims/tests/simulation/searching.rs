@@ -1,0 +1,190 @@
+//! Tests whose runs have processes of their own, and the client of an application.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::{get, post, put};
+use axum::{Json, Router};
+use tokio::time::sleep;
+use umbel::App;
+use umbel::app::AppBuilder;
+use umbel::database::{Migration, sqlx};
+use umbel::durable::Failure;
+use umbel::http::Problem;
+use umbel_sims::__private::Test;
+use umbel_sims::{Client, World, search, simulation, sometimes};
+
+use crate::programs::{calm, passes};
+
+const MS: Duration = Duration::from_millis(1);
+
+/// Returns the report of a search. A test can call it only once, because its processes skip earlier searches.
+fn finds(build: impl Fn(World) -> World + Sync) -> String {
+    Test::default().in_processes().run(&build).unwrap_err()
+}
+
+#[test]
+fn each_run_of_each_search_has_its_own_statics_and_no_proxy() {
+    static RUNS: AtomicU32 = AtomicU32::new(0);
+    static HTTP: LazyLock<reqwest::Client> =
+        LazyLock::new(|| reqwest::Client::builder().tls_certs_only([]).build().unwrap());
+
+    for answer in ["first", "second"] {
+        search(|world| {
+            let world = calm(world).outside("rates.example", move |_, listener| {
+                axum::serve(listener, Router::new().route("/", get(answer)))
+            });
+            world.workload(move |_, _| async move {
+                assert_eq!(RUNS.fetch_add(1, Ordering::Relaxed), 0);
+                let text = HTTP.get("http://rates.example").send().await?.text().await?;
+                sometimes!(text == answer, answer);
+                reqwest::Result::Ok(())
+            })
+        });
+    }
+    assert_eq!(RUNS.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn the_id_of_a_thread_repeats() {
+    search(|world| {
+        calm(world).workload(|host, _| async move {
+            // Some generators of random numbers begin with it.
+            host.note(format_args!("{:?}", std::thread::current().id()));
+            Ok::<_, Failure>(())
+        })
+    });
+}
+
+#[test]
+fn a_process_that_aborts_fails_the_test_with_its_seed_and_its_output() {
+    let ended = std::panic::catch_unwind(|| {
+        search(|world| {
+            calm(world).seeds(1).workload(|_, _| async {
+                eprintln!("the last words");
+                std::process::abort() as Result<(), Failure>
+            })
+        });
+    });
+    let report = *ended.unwrap_err().downcast::<String>().unwrap();
+    assert!(report.contains("seed 0") && report.contains("the last words"), "{report}");
+}
+
+#[test]
+fn a_budget_ends_the_seeds_after_the_first_and_a_number_ends_them_before() {
+    let summary = passes(|world| calm(world).seeds(1_000_000).budget(Duration::ZERO));
+    assert!(summary.starts_with("1 seeds passed"), "{summary}");
+    let summary = passes(|world| calm(world).seeds(3).budget(Duration::from_secs(3_600)));
+    assert!(summary.starts_with("3 seeds passed"), "{summary}");
+}
+
+/// Returns an application that repeats the parts of a request, and names its node.
+fn echo() -> AppBuilder {
+    let echo = |app: State<App>,
+                Path(id): Path<u32>,
+                headers: HeaderMap,
+                Json(items): Json<Vec<u32>>| async move {
+        let head = [
+            ("node", app.node().id().name.to_string()),
+            ("user", headers["user"].to_str().unwrap().into()),
+        ];
+        (StatusCode::CREATED, head, Json((id, items)))
+    };
+    App::builder("echo").routes(Router::new().route("/{id}", put(echo)))
+}
+
+#[simulation(apps(2, echo), seeds(2), lasts(2_000 * MS))]
+async fn the_client_sends_whole_requests_to_all_machines(client: Client) {
+    let mut nodes = BTreeSet::new();
+    for id in 0..20 {
+        let request = client.request("PUT", format!("/{id}"), "").json(&[1, id]);
+        let answer = request.header("user", "ada").await;
+        assert_eq!((answer.status, answer.header("user")), (201, Some("ada")));
+        assert_eq!(answer.json::<(u32, Vec<u32>)>(), (id, vec![1, id]));
+        nodes.insert(answer.header("node").unwrap().to_owned());
+    }
+    sometimes!(nodes.len() == 2, "both machines answer");
+    assert_eq!(client.get("/a/b").await.status, 404);
+}
+
+/// Returns a shop that stores each sale by `sell`, and counts the rows of its two tables.
+fn shop<F>(sell: fn(App, String) -> F) -> AppBuilder
+where
+    F: Future<Output = Result<(), Problem>> + Send + 'static,
+{
+    const TABLES: &str =
+        "CREATE TABLE sale (id TEXT PRIMARY KEY); CREATE TABLE invoice (id TEXT PRIMARY KEY)";
+    let count = |app: State<App>| async move {
+        let rows =
+            sqlx::query_as("SELECT (SELECT count(*) FROM sale), (SELECT count(*) FROM invoice)");
+        Ok::<Json<(i64, i64)>, Problem>(Json(rows.fetch_one(app.database().pool()).await?))
+    };
+    let routes = post(move |State(app), id| sell(app, id)).get(count);
+    App::builder("shop")
+        .migrations(&[Migration::new(1, "sales", TABLES)])
+        .routes(Router::new().route("/", routes))
+}
+
+const SALE: &str = "INSERT INTO sale VALUES ($1) ON CONFLICT DO NOTHING";
+const INVOICE: &str = "INSERT INTO invoice VALUES ($1) ON CONFLICT DO NOTHING";
+
+async fn sell(app: App, id: String) -> Result<(), Problem> {
+    let mut transaction = app.database().begin().await?;
+    for sql in [SALE, INVOICE] {
+        sqlx::query(sql).bind(&id).execute(&mut *transaction).await?;
+    }
+    Ok(transaction.commit().await?)
+}
+
+async fn buy(client: Client) {
+    for id in 0..40 {
+        client.post("/", id).await;
+    }
+    assert_eq!(client.get("/").await.json::<(i64, i64)>(), (40, 40), "a row is lost");
+}
+
+#[test]
+fn an_ignored_error_of_the_database_is_found_by_default() {
+    let careless = |app: App, id: String| async move {
+        for sql in [SALE, INVOICE] {
+            let _ = sqlx::query(sql).bind(&id).execute(app.database().pool()).await;
+        }
+        Ok(())
+    };
+    let report = finds(|world| world.apps(1, move || shop(careless)).client(buy));
+    assert!(report.contains("a row is lost") && report.contains("sql: fails: INSERT"), "{report}");
+}
+
+#[test]
+fn a_handler_that_is_cancelled_between_two_writes_is_found_without_faults() {
+    let careless = |app: App, id: String| async move {
+        if sqlx::query(SALE).bind(&id).execute(app.database().pool()).await?.rows_affected() == 1 {
+            sleep(20 * MS).await;
+            sqlx::query(INVOICE).bind(&id).execute(app.database().pool()).await?;
+        }
+        Ok(())
+    };
+    let report = finds(|world| {
+        world.seeds(10).plan(Default::default()).apps(1, move || shop(careless)).client(buy)
+    });
+    assert!(report.contains("a row is lost"), "{report}");
+}
+
+#[simulation(apps(1, || shop(sell)), seeds(umbel_testkit::size(3, 100)))]
+async fn a_transaction_loses_no_row(client: Client) {
+    buy(client).await;
+}
+
+#[simulation(apps(1, || shop(sell)), seeds(2), lasts(3_000 * MS))]
+async fn a_request_that_is_tried_once_takes_effect_if_it_is_answered(client: Client) {
+    let mut answered = 0;
+    for id in 0..40 {
+        answered += i64::from(client.post("/", id).try_once().await.is_some());
+    }
+    sometimes!(answered < 40, "a request has no answer");
+    assert!((answered..=40).contains(&client.get("/").await.json::<(i64, i64)>().0));
+}
