@@ -6,7 +6,6 @@ mod summary;
 mod sweep;
 mod ticker;
 
-use std::cell::Cell;
 use std::io::Write;
 use std::panic::Location;
 use std::path::{Path, PathBuf};
@@ -20,21 +19,20 @@ use self::progress::Progress;
 use self::sweep::sweep;
 use crate::ambient::in_force;
 use crate::assertions::add_panic_hook;
+use crate::context::CONTEXT;
 use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
 use crate::shrink::shrink;
 use crate::twice::Take;
-use crate::world::{Processes, World};
+use crate::world::{Call, Processes, World};
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(20);
 
 /// The number of seeds of a test that sets neither that nor a budget.
 const SEEDS: u64 = 100;
 
-thread_local! {
-    /// The number of this test's calls of [`search`]. Its processes count them too, to find their own.
-    static SEARCHES: Cell<u64> = const { Cell::new(0) };
-}
+const HOOK_REPLACED: &str =
+    "the panic hook was replaced, so panics were missed: let yours call the one from `take_hook`";
 
 /// Tests a program under many schedules and faults. `build` adds the program to the world of each seed.
 ///
@@ -76,16 +74,19 @@ pub fn check(build: impl Fn(World) -> World + Sync) {
 /// });
 /// ```
 ///
-/// Each process runs the test from its beginning to this call, so the code before it must be quick and repeatable.
-/// A run cannot change a variable of the test: use an [invariant](World::invariant) or
+/// Each process runs the test from its beginning to this call, so the code before it must be quick and repeatable,
+/// and take no lock of a file. Call it on the test's own thread. A run cannot change a variable of the test: use an [invariant](World::invariant) or
 /// [`sometimes!`](crate::sometimes). The output of a run is shown only with `UMBEL_SEED`.
 ///
 /// # Panics
 /// Panics in the cases of [`check`], and if the process of a run ends without a result.
 #[track_caller]
 pub fn search(build: impl Fn(World) -> World + Sync) {
-    let test = Test::from_environment(Location::caller().file());
-    conclude(test.and_then(|test| test.in_processes().run(&build)));
+    let result = match Test::from_environment(Location::caller().file()) {
+        Ok(test) => test.in_processes().run(&build),
+        Err(why) => Err(why),
+    };
+    conclude(result);
 }
 
 #[track_caller]
@@ -154,13 +155,20 @@ impl Test {
     }
 
     /// Gives each run a process of its own.
+    ///
+    /// # Panics
+    /// Panics on a thread without a name, which is not that of a test.
     #[must_use]
+    #[track_caller]
     pub fn in_processes(self) -> Self {
+        assert!(thread::current().name().is_some(), "call `search` on the test's own thread");
         let arguments = match &*test_name() {
             "main" => env::args_os().skip(1).collect(),
             test => [test, "--exact", "--include-ignored", "--nocapture"].map(Into::into).into(),
         };
-        let (call, shows_output) = (SEARCHES.replace(SEARCHES.get() + 1), self.seed.is_some());
+        let number = CONTEXT.with(|it| it.searches.replace(it.searches.get() + 1));
+        let (call, shows_output) =
+            (Call { number, place: Location::caller().to_string() }, self.seed.is_some());
         Self { processes: Some(Processes { arguments, call, shows_output }), ..self }
     }
 
@@ -172,8 +180,12 @@ impl Test {
         in_force().map_err(|why| why.to_string())?;
         let hook = add_panic_hook();
         let world = |seed| build(World::new(seed)).checked().in_processes(self.processes.as_ref());
-        if let Some(processes) = self.processes.as_ref().filter(|_| Processes::is_child()) {
-            return processes.answer(world).map(|()| String::new()).map_err(|why| why.to_string());
+        let has_hook = || hook.upgrade().map(drop).ok_or(HOOK_REPLACED.to_owned());
+        if let Some((processes, folder)) =
+            self.processes.as_ref().zip(Processes::folder_of_request())
+        {
+            let skipped = processes.answer(&folder, world, has_hook);
+            return skipped.map(|()| String::new()).map_err(|why| why.to_string());
         }
         let (test, progress) = (test_name(), Mutex::new(Progress::Starting));
         let report = |elapsed: Duration| {
@@ -187,8 +199,7 @@ impl Test {
             );
         };
         let summary = ticker::during(PROGRESS_EVERY, report, || self.run_seeds(&world, &progress))?;
-        let replaced = "FAIL: the panic hook was replaced, so panics were missed: let yours call the one from `take_hook`";
-        hook.upgrade().map(|_| summary).ok_or(replaced.into())
+        has_hook().map(|()| summary).map_err(|why| format!("FAIL: {why}"))
     }
 
     fn run_seeds(

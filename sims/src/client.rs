@@ -33,7 +33,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// While the faults last, the client leaves one in so many attempts, after at most this time.
 const LEAVES_ONE_IN: usize = 8;
-const LEAVES_WITHIN_MS: u64 = 128;
+const LEAVES_WITHIN_MS: u64 = 1_024;
 
 /// The client of a simulated application's routes. [`World::client`](crate::World::client) provides it. Cheap to clone.
 ///
@@ -68,6 +68,7 @@ pub struct Request {
 
 impl Client {
     pub(crate) fn new(host: Host) -> Self {
+        host.shared().fleet().resetting.insert(host.number());
         Self { chance: Arc::new(Mutex::new(Chance::new(host.seed()))), host }
     }
 
@@ -161,7 +162,8 @@ impl Request {
         Self { body, ..self }.header(CONTENT_TYPE.as_str(), "application/json")
     }
 
-    /// Sends the request once, for one that is not safe to repeat. Without an answer, it may or may not have taken effect.
+    /// Sends the request once, for one that is not safe to repeat. Returns the response with any status.
+    /// Without one, the request may or may not have taken effect.
     pub async fn try_once(self) -> Option<Response> {
         self.client.pause().await;
         let answer = self.attempt().await;
@@ -185,7 +187,7 @@ impl Request {
                 .note(format_args!("leaves {method} {path} to m{machine} after {within:?}"));
             return None;
         };
-        response.ok().filter(|it| it.status < 500 && ![408, 429].contains(&it.status))
+        response.ok()
     }
 }
 
@@ -197,7 +199,11 @@ impl IntoFuture for Request {
         Box::pin(async move {
             self.client.pause().await;
             loop {
-                match self.attempt().await {
+                match self
+                    .attempt()
+                    .await
+                    .filter(|it| it.status < 500 && ![408, 429].contains(&it.status))
+                {
                     Some(answer) => return answer,
                     None => sleep(RETRY_AFTER).await,
                 }

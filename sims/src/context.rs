@@ -20,6 +20,8 @@ pub(crate) struct Context {
     pub(crate) caller: Cell<Option<Caller>>,
     /// The readings of the monotonic clock since it was set.
     pub(crate) readings: Cell<u64>,
+    /// On the thread of a test, its calls of [`search`](crate::search()). Its processes count them too, to find their own.
+    pub(crate) searches: Cell<u64>,
     pub(crate) threads_started: Cell<u64>,
     pub(crate) wall_clock_reads: Cell<u64>,
 }
@@ -42,6 +44,7 @@ impl Context {
             assertions: RefCell::new(Assertions::NONE),
             caller: Cell::new(None),
             readings: Cell::new(0),
+            searches: Cell::new(0),
             threads_started: Cell::new(0),
             wall_clock_reads: Cell::new(0),
         }

@@ -40,6 +40,8 @@ pub(crate) struct Fleet {
     pub(crate) signals: BTreeMap<usize, watch::Sender<bool>>,
     /// The time by which all wall clocks are about to be moved.
     pub(crate) skipped: Duration,
+    /// The machines of a `Client`, whose sockets follow `SO_LINGER`.
+    pub(crate) resetting: BTreeSet<usize>,
     pub(crate) timed_syncs: TimedSyncs,
     harm: BTreeMap<&'static str, String>,
 }

@@ -16,6 +16,6 @@ mod server;
 mod statements;
 
 pub(crate) use self::backends::Backends;
-pub(crate) use self::observer::LOCKED;
+pub(crate) use self::protocol::NoRows;
 pub(crate) use self::relay::serve;
 pub(crate) use self::server::Server;

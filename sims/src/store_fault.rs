@@ -7,8 +7,9 @@ use crate::chance::Chance;
 /// A fault of the [store](crate::Host::store) of durable actors. Machines are numbered from 0. Times are
 /// in milliseconds of the world's clock.
 ///
-/// With the feature `app`, the faults of [`search`](crate::search()), and those that a test asks for, also strike each file of SQLite, including the program's
-/// own SQL. A statement then fails as interrupted, and a commit with an unknown outcome as an error of the disk.
+/// With the feature `app`, the faults of [`search`](crate::search()), and those that a test asks for, also strike each
+/// file of SQLite, including the program's own SQL. A statement then fails as interrupted, and a commit with
+/// an unknown outcome as an error of the disk.
 ///
 /// In [PostgreSQL](crate::World::postgres), a call fails by the reset of its connection, and a cut stalls that.
 /// In both of these real databases, only commits have unknown outcomes. SQLite needs a write-ahead log for them.

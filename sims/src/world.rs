@@ -18,6 +18,7 @@ use futures_util::FutureExt;
 use umbel_actors::System;
 use umbel_cluster::Node;
 
+pub(crate) use self::processes::Call;
 pub use self::processes::Processes;
 use crate::fault::Faults;
 use crate::fleet::{LEASES_KEPT, LEAVES_CLEAN};

@@ -137,7 +137,9 @@ impl Relay {
                 self.shut_down(Shutdown::Read);
             }
         }
-        if self.resets.load(Ordering::Relaxed) {
+        if self.resets.load(Ordering::Relaxed)
+            && self.shared.fleet().resetting.contains(&self.machine)
+        {
             return false;
         }
         let _ = stream.shutdown().await;

@@ -31,7 +31,7 @@ struct State {
     local: Option<SocketAddr>,
     peer: Option<SocketAddr>,
     listener: Option<Listener>,
-    /// The values of options by their levels and names. Only `SO_KEEPALIVE`, and `SO_LINGER` without a time, have an effect.
+    /// The values of options by their levels and names. Only `SO_KEEPALIVE` has an effect, and a client's `SO_LINGER`.
     options: BTreeMap<(i32, i32), Vec<u8>>,
 }
 

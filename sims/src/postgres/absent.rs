@@ -5,7 +5,12 @@ use std::io;
 
 use crate::host::Host;
 
-pub(crate) const LOCKED: &str = "";
+#[expect(dead_code, reason = "no query runs")]
+pub(crate) enum NoRows {
+    Locked,
+    Missing,
+    Failed(String),
+}
 
 pub(crate) enum Server {}
 
@@ -22,7 +27,7 @@ impl Backends {
         match *self {}
     }
 
-    pub(crate) fn query(&mut self, _: &str) -> io::Result<Result<Vec<String>, String>> {
+    pub(crate) fn query(&mut self, _: &str) -> io::Result<Result<Vec<String>, NoRows>> {
         match *self {}
     }
 }

@@ -3,10 +3,7 @@
 use std::io;
 
 use super::backends::{Backends, Id};
-use super::protocol::{self, Message, Messages};
-
-/// The state of a query that would have to wait for a lock: `lock_not_available`.
-pub(crate) const LOCKED: &str = "55P03";
+use super::protocol::{self, Message, Messages, NoRows};
 
 /// The simulator's own connection.
 pub(super) struct Observer {
@@ -17,17 +14,17 @@ pub(super) struct Observer {
 }
 
 impl Backends {
-    /// Runs SQL of the simulator. Returns the first column of its rows, or the state of its error.
+    /// Runs SQL of the simulator. Returns the first column of its rows.
     ///
-    /// The program does not run meanwhile. So a query that waits for it fails with [`LOCKED`], and so do later ones
+    /// The program does not run meanwhile. So a query that waits for it fails with [`NoRows::Locked`], and so do later ones
     /// until that wait has ended.
-    pub(crate) fn query(&mut self, sql: &str) -> io::Result<Result<Vec<String>, String>> {
+    pub(crate) fn query(&mut self, sql: &str) -> io::Result<Result<Vec<String>, NoRows>> {
         let known = self.observer.take();
         let mut observer = match known.and_then(|it| it.receive(self)) {
             Some(observer) => observer,
             None => Observer::open(self)?,
         };
-        let mut rows = Err(LOCKED.to_owned());
+        let mut rows = Err(NoRows::Locked);
         if observer.is_ready() {
             observer.answer.clear();
             self.send(observer.id, &protocol::query(sql))?;

@@ -18,6 +18,17 @@ pub(super) struct Message {
     at: usize,
 }
 
+/// The reason why a query has no rows.
+#[derive(Debug)]
+pub(crate) enum NoRows {
+    /// It would have to wait for a lock.
+    Locked,
+    /// Its table does not exist.
+    Missing,
+    /// Any other error, with its text.
+    Failed(String),
+}
+
 impl Messages {
     /// Adds bytes, and returns the messages that they complete.
     pub(super) fn add(&mut self, bytes: &[u8]) -> Vec<Message> {
@@ -94,12 +105,19 @@ pub(super) fn query(sql: &str) -> Vec<u8> {
     [&b"Q"[..], &with_length(&[sql.as_bytes(), b"\0"].concat())].concat()
 }
 
-/// Returns the first column of each row of an answer, or the state of its error.
-pub(super) fn rows(answer: &mut [Message]) -> Result<Vec<String>, String> {
+/// Returns the first column of each row of an answer.
+pub(super) fn rows(answer: &mut [Message]) -> Result<Vec<String>, NoRows> {
     let mut rows = Vec::new();
     for message in answer {
         match message.kind {
-            b'E' => return Err(message.error().0),
+            b'E' => {
+                let (state, text) = message.error();
+                return Err(match &*state {
+                    "55P03" => NoRows::Locked,
+                    "42P01" | "3F000" => NoRows::Missing,
+                    _ => NoRows::Failed(text),
+                });
+            }
             b'D' => {
                 let first = message.list(Message::value).and_then(|it| it.into_iter().next()?);
                 rows.extend(first.map(|it| String::from_utf8_lossy(&it).into_owned()));

@@ -9,7 +9,7 @@ use umbel_actors::__private::simulation::Tables;
 use umbel_durable::store::{NEVER, State};
 
 use super::committed::{Rows, StoredMail};
-use crate::postgres::{Backends, LOCKED};
+use crate::postgres::{Backends, NoRows};
 use crate::sqlite;
 
 /// The rows of the states and of the mail, each as an array in JSON. `None` while a table is locked.
@@ -107,12 +107,11 @@ fn read_schema(postgres: &mut Backends, schema: &str, kind: &str) -> Texts {
             "LOCK {schema}.{table} IN ACCESS SHARE MODE NOWAIT;
             SELECT json_build_array({columns}) FROM {schema}.{table} WHERE kind = '{kind}' ORDER BY {order}"
         );
-        match postgres.query(&sql)?.as_deref().map_err(String::as_str) {
-            Ok(rows) => Ok(Some(rows.to_vec())),
-            Err(LOCKED) => Ok(None),
-            // `undefined_table` and `invalid_schema_name`
-            Err("42P01" | "3F000") => Ok(Some(Vec::new())),
-            Err(state) => Err(format!("PostgreSQL reports the state {state}").into()),
+        match postgres.query(&sql)? {
+            Ok(rows) => Ok(Some(rows)),
+            Err(NoRows::Locked) => Ok(None),
+            Err(NoRows::Missing) => Ok(Some(Vec::new())),
+            Err(NoRows::Failed(why)) => Err(why.into()),
         }
     };
     let states = read("umbel_state", "key, format, state::text", "key")?;

@@ -1,28 +1,39 @@
 //! A process of its own for each run.
 //!
 //! A fork would copy the statics and the locks of other tests. So the test's program is started again, with only this
-//! test. When that reaches the same call, it runs the one world that it is asked for, and exits.
+//! test. When that reaches the same call, it runs the one world that it is asked for, and ends.
 
 use std::ffi::OsString;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 use std::{env, fs, io};
 
 use serde::{Deserialize, Serialize};
 
 use super::World;
 use crate::fault::Planned;
+use crate::machine::panicked;
 use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
 use crate::seen::Seen;
 use crate::twice::Take;
 
-/// The variable that has the folder of a run's request and result.
+/// The variable that has the folder of a run's request and answer.
 const FOLDER_VARIABLE: &str = "UMBEL_SIMULATED_RUN";
 
 const REQUEST: &str = "request.json";
-const RESULT: &str = "result.json";
+const ANSWER: &str = "answer.json";
+const OUTPUT: &str = "output";
+
+/// Maximum real time from the start of a process until it reaches its call, and the interval of the check.
+const REACHES_WITHIN: Duration = Duration::from_secs(120);
+const INTERVAL: Duration = Duration::from_millis(10);
+
+const NOT_REACHED: &str = "it reached the call of `search`: make that call on the test's own thread, after code that is quick, \
+                           takes no lock, and does the same each time";
 
 /// The world has no proxy, and HTTP clients read these in both cases of letters.
 const PROXY_VARIABLES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
@@ -35,16 +46,24 @@ const OUTPUT_LINES_MAX: usize = 30;
 pub struct Processes {
     /// The arguments with which this program runs only the test.
     pub(crate) arguments: Vec<OsString>,
-    /// The number of the test's earlier calls.
-    pub(crate) call: u64,
-    /// True if the processes write to the test's own output.
+    pub(crate) call: Call,
+    /// True if the test prints the output of each run.
     pub(crate) shows_output: bool,
+}
+
+/// One call of a test.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Call {
+    /// The number of the test's earlier calls.
+    pub(crate) number: u64,
+    /// Its file and its line.
+    pub(crate) place: String,
 }
 
 /// The ways in which the world of a run differs from the one that the test builds for its seed.
 #[derive(Serialize, Deserialize)]
 struct Request {
-    call: u64,
+    call: Call,
     seed: u64,
     take: Take,
     plan: Option<Plan>,
@@ -55,7 +74,14 @@ struct Request {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Answer(#[serde(with = "WholeOutcome")] Outcome, Seen);
+struct Answer {
+    ran: Result<Ran, String>,
+    /// The length of the output at the end of the run. The rest is about the end of the test.
+    output_bytes: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Ran(#[serde(with = "WholeOutcome")] Outcome, Seen);
 
 /// An [`Outcome`] with the fields that its own JSON leaves out.
 #[derive(Serialize, Deserialize)]
@@ -78,76 +104,120 @@ impl Processes {
     /// Runs a world in a new process.
     ///
     /// # Panics
-    /// Panics with the last output of a process that ends without a result.
+    /// Panics if the run has panicked, and with the last output of a process that ends without a result.
     pub(super) fn take(&self, world: &World, take: Take) -> (Outcome, Seen) {
         let World { seed, is_plan_drawn, keep_lines, tells_story, draws_trace, .. } = *world;
-        let (call, plan) = (self.call, world.plan.clone());
+        let (call, plan) = (self.call.clone(), world.plan.clone());
         let request =
             Request { call, seed, take, plan, is_plan_drawn, keep_lines, tells_story, draws_trace };
-        match self.ask(&request) {
-            Ok(Answer(outcome, seen)) => (outcome, seen),
-            Err(why) => panic!("FAIL: the process of seed {seed} has no result: {why}"),
+        match self.ask(&request).unwrap_or_else(|why| Err(why.to_string())) {
+            Ok(Ran(outcome, seen)) => (outcome, seen),
+            Err(why) => panic!(
+                "FAIL: seed {seed} has no result: {why}\nrun it alone with UMBEL_SEED={seed}"
+            ),
         }
     }
 
-    fn ask(&self, request: &Request) -> io::Result<Answer> {
+    fn ask(&self, request: &Request) -> io::Result<Result<Ran, String>> {
         let folder = tempfile::TempDir::with_prefix("umbel-run-")?;
-        fs::write(folder.path().join(REQUEST), serde_json::to_vec(request)?)?;
-        let output = folder.path().join("output");
-        let mut command = self.command(folder.path())?;
-        if !self.shows_output {
-            let file = fs::File::create(&output)?;
-            command.stdout(file.try_clone()?).stderr(file);
+        let [asked, answered, output] = [REQUEST, ANSWER, OUTPUT].map(|it| folder.path().join(it));
+        fs::write(&asked, serde_json::to_vec(request)?)?;
+        let file = fs::File::create(&output)?;
+        let child = self.command(folder.path()).stdout(file.try_clone()?).stderr(file).spawn()?;
+        let status = wait(child, &asked)?;
+        let output = fs::read(output)?;
+        if let Ok(answer) = fs::read(answered) {
+            let Answer { ran, output_bytes } = serde_json::from_slice(&answer)?;
+            if self.shows_output {
+                print!(
+                    "{}",
+                    String::from_utf8_lossy(output.get(..output_bytes).unwrap_or(&output))
+                );
+            }
+            return Ok(ran);
         }
-        let status = command.status()?;
-        if let Ok(result) = fs::read(folder.path().join(RESULT)) {
-            return Ok(serde_json::from_slice(&result)?);
-        }
-        let output = fs::read(output).unwrap_or_default();
         let output = String::from_utf8_lossy(&output);
         let lines: Vec<_> = output.lines().collect();
         let last = lines[lines.len().saturating_sub(OUTPUT_LINES_MAX)..].join("\n");
-        let hint = if status.success() {
-            "; call `search` on the thread of the test, in each run of it"
-        } else {
-            ""
-        };
-        Err(io::Error::other(format!("it has ended with {status}{hint}\n{last}")))
+        let hint = if asked.exists() { format!(" before {NOT_REACHED}") } else { String::new() };
+        Ok(Err(format!("its process has ended with {status}{hint}\n{last}")))
     }
 
-    fn command(&self, folder: &Path) -> io::Result<Command> {
-        let mut command = Command::new(env::current_exe()?);
+    fn command(&self, folder: &Path) -> Command {
+        // The file of the program may have been built again since its start.
+        let mut command = Command::new("/proc/self/exe");
         command.args(&self.arguments).env(FOLDER_VARIABLE, folder).stdin(Stdio::null());
         for name in PROXY_VARIABLES {
             command.env_remove(name).env_remove(name.to_uppercase());
         }
         #[cfg(target_os = "linux")]
         {
+            std::os::unix::process::CommandExt::arg0(
+                &mut command,
+                env::args_os().next().unwrap_or_default(),
+            );
             crate::child::end_with_this_thread(&mut command, rustix::process::Signal::KILL);
             crate::child::fix_addresses(&mut command);
         }
-        Ok(command)
+        command
     }
 
-    /// Returns whether this process was started for one run.
-    pub(crate) fn is_child() -> bool {
-        env::var_os(FOLDER_VARIABLE).is_some()
+    /// Returns the folder of the request, if this process was started for one run.
+    ///
+    /// It reads the variables of the start. A test that removes this one would otherwise start processes without end.
+    pub(crate) fn folder_of_request() -> Option<PathBuf> {
+        let variables = fs::read("/proc/self/environ").ok()?;
+        let mut variables = variables.split(|it| *it == 0).filter_map(|it| str::from_utf8(it).ok());
+        variables.find_map(|it| Some(it.strip_prefix(FOLDER_VARIABLE)?.strip_prefix('=')?.into()))
     }
 
-    /// Runs the world that this process was started for, and exits. Returns if that belongs to a later call.
-    pub(crate) fn answer(&self, world: impl Fn(u64) -> World) -> io::Result<()> {
-        let folder = PathBuf::from(env::var_os(FOLDER_VARIABLE).unwrap_or_default());
+    /// Runs the world that this process was started for, and ends the test. Returns if that belongs to a later call.
+    ///
+    /// `check` can fail the run after its end.
+    pub(crate) fn answer(
+        &self,
+        folder: &Path,
+        world: impl Fn(u64) -> World,
+        check: impl Fn() -> Result<(), String>,
+    ) -> io::Result<()> {
         let Request { call, seed, take, plan, is_plan_drawn, keep_lines, tells_story, draws_trace } =
             serde_json::from_slice(&fs::read(folder.join(REQUEST))?)?;
-        if call != self.call {
+        if call.number > self.call.number {
             return Ok(());
         }
-        let world =
-            World { plan, is_plan_drawn, keep_lines, tells_story, draws_trace, ..world(seed) };
-        let (outcome, seen) = world.take_here(take);
-        fs::write(folder.join(RESULT), serde_json::to_vec(&Answer(outcome, seen))?)?;
-        std::process::exit(0)
+        if call != self.call {
+            return Err(io::Error::other(format!(
+                "the test has called `search` at {}",
+                self.call.place
+            )));
+        }
+        fs::remove_file(folder.join(REQUEST))?;
+        let ran = catch_unwind(AssertUnwindSafe(|| {
+            World { plan, is_plan_drawn, keep_lines, tells_story, draws_trace, ..world(seed) }
+                .take_here(take)
+        }));
+        let ran =
+            ran.map_err(panicked).and_then(|(outcome, seen)| check().map(|()| Ran(outcome, seen)));
+        let output_bytes = fs::metadata(folder.join(OUTPUT))?.len() as usize;
+        fs::write(folder.join(ANSWER), serde_json::to_vec(&Answer { ran, output_bytes })?)?;
+        // Unlike an exit, this drops what the test has built before the call.
+        resume_unwind(Box::new(()))
     }
+}
+
+/// Waits for the end of a process. Kills one that does not take its request in time.
+fn wait(mut child: Child, request: &Path) -> io::Result<ExitStatus> {
+    for _ in 0..REACHES_WITHIN.as_millis() / INTERVAL.as_millis() {
+        if !request.exists() || child.try_wait()?.is_some() {
+            return child.wait();
+        }
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "std cannot wait for a process with a timeout"
+        )]
+        std::thread::sleep(INTERVAL);
+    }
+    child.kill().and_then(|()| child.wait())
 }
 
 impl World {

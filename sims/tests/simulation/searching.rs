@@ -27,6 +27,12 @@ fn finds(build: impl Fn(World) -> World + Sync) -> String {
     Test::default().in_processes().run(&build).unwrap_err()
 }
 
+fn panic_of(test: fn()) -> String {
+    let panic = std::panic::catch_unwind(test).unwrap_err();
+    let text = panic.downcast_ref::<&str>().map(ToString::to_string);
+    text.or_else(|| panic.downcast_ref().cloned()).unwrap_or_default()
+}
+
 #[test]
 fn each_run_of_each_search_has_its_own_statics_and_no_proxy() {
     static RUNS: AtomicU32 = AtomicU32::new(0);
@@ -62,7 +68,7 @@ fn the_id_of_a_thread_repeats() {
 
 #[test]
 fn a_process_that_aborts_fails_the_test_with_its_seed_and_its_output() {
-    let ended = std::panic::catch_unwind(|| {
+    let report = panic_of(|| {
         search(|world| {
             calm(world).seeds(1).workload(|_, _| async {
                 eprintln!("the last words");
@@ -70,8 +76,40 @@ fn a_process_that_aborts_fails_the_test_with_its_seed_and_its_output() {
             })
         });
     });
-    let report = *ended.unwrap_err().downcast::<String>().unwrap();
     assert!(report.contains("seed 0") && report.contains("the last words"), "{report}");
+}
+
+#[test]
+fn a_panic_hook_that_a_run_replaces_fails_the_test() {
+    let report = panic_of(|| {
+        search(|world| {
+            calm(world).workload(|_, _| async {
+                std::panic::set_hook(Box::new(|_| {}));
+                Ok::<_, Failure>(())
+            })
+        });
+    });
+    assert!(report.contains("the panic hook was replaced"), "{report}");
+}
+
+#[test]
+fn a_search_on_another_thread_is_refused() {
+    let unnamed = std::thread::spawn(|| panic_of(|| search(calm)));
+    let named =
+        std::thread::Builder::new().name("helper".into()).spawn(|| panic_of(|| search(calm)));
+    for report in [unnamed, named.unwrap()].map(|it| it.join().unwrap()) {
+        assert!(report.contains("on the test's own thread"), "{report}");
+    }
+}
+
+#[test]
+fn each_process_drops_what_its_test_has_built() {
+    let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("dropped-by-each-run");
+    std::fs::create_dir_all(&folder).unwrap();
+    let _own = tempfile::tempdir_in(&folder).unwrap();
+    let before = folder.read_dir().unwrap().count();
+    search(calm);
+    assert_eq!(folder.read_dir().unwrap().count(), before);
 }
 
 #[test]
@@ -183,7 +221,8 @@ async fn a_transaction_loses_no_row(client: Client) {
 async fn a_request_that_is_tried_once_takes_effect_if_it_is_answered(client: Client) {
     let mut answered = 0;
     for id in 0..40 {
-        answered += i64::from(client.post("/", id).try_once().await.is_some());
+        answered +=
+            i64::from(client.post("/", id).try_once().await.is_some_and(|it| it.status == 200));
     }
     sometimes!(answered < 40, "a request has no answer");
     assert!((answered..=40).contains(&client.get("/").await.json::<(i64, i64)>().0));

@@ -88,6 +88,9 @@ impl Manifests {
                 violations.push(format!("[workspace.dependencies] {name} comes from git"));
             }
             let version = dependency.get("version").or(Some(dependency)).and_then(Value::as_str);
+            // A program links one SQLite, so a caret would exclude most of the versions that sqlx accepts.
+            let version =
+                version.filter(|it| (&**name, *it) != ("libsqlite3-sys", ">=0.30.1, <0.38"));
             if version.is_some_and(|version| version.contains(['=', '~', '<', '*'])) {
                 violations.push(format!(
                     "[workspace.dependencies] {name} excludes versions that a program may need: \
