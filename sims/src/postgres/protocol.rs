@@ -7,6 +7,10 @@ const ENCRYPTION_CODES: [u32; 2] = [80_877_103, 80_877_104];
 /// The answer that declines both.
 pub(super) const NO_ENCRYPTION: u8 = b'N';
 
+/// The tags of an error's code of five characters, and of its text.
+pub(super) const STATE: u8 = b'C';
+pub(super) const TEXT: u8 = b'M';
+
 /// The messages of one direction, after the first.
 #[derive(Default)]
 pub(super) struct Messages(Vec<u8>);
@@ -67,13 +71,10 @@ impl Message {
         self.bytes(N)?.try_into().ok()
     }
 
-    /// Returns the state and the text of an error.
-    pub(super) fn error(&mut self) -> (String, String) {
-        let fields: Vec<_> = std::iter::from_fn(|| self.text()).collect();
-        let field = |code| {
-            fields.iter().find_map(|it| it.strip_prefix(code)).unwrap_or_default().to_owned()
-        };
-        (field('C'), field('M'))
+    /// Returns a field of an error: [`STATE`] or [`TEXT`].
+    pub(super) fn field(&self, tag: u8) -> String {
+        let field = self.body.split(|it| *it == 0).find_map(|it| it.strip_prefix(&[tag]));
+        String::from_utf8_lossy(field.unwrap_or_default()).into_owned()
     }
 
     fn bytes(&mut self, count: usize) -> Option<&[u8]> {
@@ -111,11 +112,10 @@ pub(super) fn rows(answer: &mut [Message]) -> Result<Vec<String>, NoRows> {
     for message in answer {
         match message.kind {
             b'E' => {
-                let (state, text) = message.error();
-                return Err(match &*state {
+                return Err(match &*message.field(STATE) {
                     "55P03" => NoRows::Locked,
                     "42P01" | "3F000" => NoRows::Missing,
-                    _ => NoRows::Failed(text),
+                    _ => NoRows::Failed(message.field(TEXT)),
                 });
             }
             b'D' => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::protocol::{Message, Messages};
+use super::protocol::{Message, Messages, STATE, TEXT};
 
 /// The marks of the statements by which Umbel keeps its tables and checks its connections. They would fill a report.
 const OF_UMBEL: [&str; 4] = ["umbel_", "current_setting(", "set_config(", "pg_catalog."];
@@ -28,10 +28,7 @@ impl Statements {
     pub(super) fn of_answer(&mut self, bytes: &[u8]) -> Vec<String> {
         let errors =
             self.answers.add(bytes).into_iter().filter(|it| it.kind == b'E' && self.is_shown);
-        errors
-            .map(|mut it| it.error())
-            .map(|(state, text)| format!("error {state}: {text}"))
-            .collect()
+        errors.map(|it| format!("error {}: {}", it.field(STATE), it.field(TEXT))).collect()
     }
 
     fn line(&mut self, mut message: Message) -> Option<String> {
