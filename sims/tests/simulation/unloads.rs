@@ -174,8 +174,8 @@ async fn change(host: Host, node: Node, run: Run) -> Result<(), Failure> {
         } else if let Some(old) = loaded.replace(Instance::load(&host, &owned, &durables).await) {
             old.retire(&owned).await;
         }
-        // Under faults, few rounds reach all nodes, so chance alone often leaves a run in format 1.
-        if draw(20) == 0 || (run == Run::Faulty && host.now() > 8 * SECOND) {
+        // Chance alone often leaves a run without an unload in one of the formats.
+        if (draw(20) == 0 && run == Run::Faulty) || host.now() > 8 * SECOND {
             // This fails while a node is away.
             let _ = owned.raise_format(2).await;
         }
