@@ -75,8 +75,9 @@ pub fn check(build: impl Fn(World) -> World + Sync) {
 /// ```
 ///
 /// Each process runs the test from its beginning to this call, so the code before it must be quick and repeatable,
-/// and take no lock of a file. Call it on the test's own thread. A run cannot change a variable of the test: use an [invariant](World::invariant) or
-/// [`sometimes!`](crate::sometimes). The output of a run is shown only with `UMBEL_SEED`.
+/// and take no lock of a file. After its run, the process unwinds, and so drops what that code has built. Call it on the
+/// test's own thread. A run cannot change a variable of the test: use an [invariant](World::invariant) or
+/// [`sometimes!`](crate::sometimes). The output of a run is shown after it, and only with `UMBEL_SEED`.
 ///
 /// # Panics
 /// Panics in the cases of [`check`], and if the process of a run ends without a result.

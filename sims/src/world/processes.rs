@@ -32,6 +32,9 @@ const OUTPUT: &str = "output";
 const REACHES_WITHIN: Duration = Duration::from_secs(120);
 const INTERVAL: Duration = Duration::from_millis(10);
 
+/// Maximum real time for the destructors of the test, after the answer.
+const ENDS_WITHIN: Duration = Duration::from_secs(5);
+
 const NOT_REACHED: &str = "it reached the call of `search`: make that call on the test's own thread, after code that is quick, \
                            takes no lock, and does the same each time";
 
@@ -124,7 +127,7 @@ impl Processes {
         fs::write(&asked, serde_json::to_vec(request)?)?;
         let file = fs::File::create(&output)?;
         let child = self.command(folder.path()).stdout(file.try_clone()?).stderr(file).spawn()?;
-        let status = wait(child, &asked)?;
+        let status = wait(child, &asked, &answered)?;
         let output = fs::read(output)?;
         if let Ok(answer) = fs::read(answered) {
             let Answer { ran, output_bytes } = serde_json::from_slice(&answer)?;
@@ -138,7 +141,8 @@ impl Processes {
         }
         let output = String::from_utf8_lossy(&output);
         let lines: Vec<_> = output.lines().collect();
-        let last = lines[lines.len().saturating_sub(OUTPUT_LINES_MAX)..].join("\n");
+        let most = if self.shows_output { usize::MAX } else { OUTPUT_LINES_MAX };
+        let last = lines[lines.len().saturating_sub(most)..].join("\n");
         let hint = if asked.exists() { format!(" before {NOT_REACHED}") } else { String::new() };
         Ok(Err(format!("its process has ended with {status}{hint}\n{last}")))
     }
@@ -164,14 +168,19 @@ impl Processes {
 
     /// Returns the folder of the request, if this process was started for one run.
     ///
-    /// It reads the variables of the start. A test that removes this one would otherwise start processes without end.
+    /// It also reads the variables of the start. A test that removes this one would otherwise start processes without end.
     pub(crate) fn folder_of_request() -> Option<PathBuf> {
-        let variables = fs::read("/proc/self/environ").ok()?;
-        let mut variables = variables.split(|it| *it == 0).filter_map(|it| str::from_utf8(it).ok());
-        variables.find_map(|it| Some(it.strip_prefix(FOLDER_VARIABLE)?.strip_prefix('=')?.into()))
+        let at_start = || {
+            let variables = fs::read("/proc/self/environ").ok()?;
+            let variables = String::from_utf8_lossy(&variables);
+            let mut variables = variables.split('\0');
+            variables
+                .find_map(|it| Some(it.strip_prefix(FOLDER_VARIABLE)?.strip_prefix('=')?.into()))
+        };
+        env::var_os(FOLDER_VARIABLE).map(PathBuf::from).or_else(at_start)
     }
 
-    /// Runs the world that this process was started for, and ends the test. Returns if that belongs to a later call.
+    /// Runs the world that this process was started for, and unwinds the test. Returns if that belongs to a later call.
     ///
     /// `check` can fail the run after its end.
     pub(crate) fn answer(
@@ -205,17 +214,20 @@ impl Processes {
     }
 }
 
-/// Waits for the end of a process. Kills one that does not take its request in time.
-fn wait(mut child: Child, request: &Path) -> io::Result<ExitStatus> {
-    for _ in 0..REACHES_WITHIN.as_millis() / INTERVAL.as_millis() {
-        if !request.exists() || child.try_wait()?.is_some() {
-            return child.wait();
+/// Waits for the end of a process. Kills one that does not take its request in time, or stays after its answer.
+fn wait(mut child: Child, request: &Path, answer: &Path) -> io::Result<ExitStatus> {
+    let (mut starting, mut ending) = (Duration::ZERO, Duration::ZERO);
+    while starting < REACHES_WITHIN && ending < ENDS_WITHIN {
+        if let Some(status) = child.try_wait()? {
+            return Ok(status);
         }
         #[expect(
             clippy::disallowed_methods,
             reason = "std cannot wait for a process with a timeout"
         )]
         std::thread::sleep(INTERVAL);
+        starting += INTERVAL * u32::from(request.exists());
+        ending += INTERVAL * u32::from(answer.exists());
     }
     child.kill().and_then(|()| child.wait())
 }

@@ -113,6 +113,16 @@ fn each_process_drops_what_its_test_has_built() {
 }
 
 #[test]
+fn a_process_whose_test_cannot_unwind_is_ended() {
+    let (stop, stopped) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(move || stopped.recv());
+        search(|world| calm(world).seeds(1));
+        stop.send(()).unwrap();
+    });
+}
+
+#[test]
 fn a_budget_ends_the_seeds_after_the_first_and_a_number_ends_them_before() {
     let summary = passes(|world| calm(world).seeds(1_000_000).budget(Duration::ZERO));
     assert!(summary.starts_with("1 seeds passed"), "{summary}");
