@@ -9,7 +9,7 @@ mod ticker;
 use std::io::Write;
 use std::panic::Location;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{env, fs, thread};
 
@@ -170,7 +170,10 @@ impl Test {
         let number = CONTEXT.with(|it| it.searches.replace(it.searches.get() + 1));
         let (call, shows_output) =
             (Call { number, place: Location::caller().to_string() }, self.seed.is_some());
-        Self { processes: Some(Processes { arguments, call, shows_output }), ..self }
+        Self {
+            processes: Some(Processes { arguments, call, shows_output, migrated: Arc::default() }),
+            ..self
+        }
     }
 
     /// Runs the test, and returns its summary.

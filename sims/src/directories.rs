@@ -1,7 +1,8 @@
 //! The real directories of a run.
 
-use std::fs;
-use std::path::PathBuf;
+use std::fs::{self, DirEntry};
+use std::io;
+use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
@@ -21,6 +22,17 @@ impl Directories {
         let path = root.path().join(machine.map_or("shared".into(), |it| format!("m{it}")));
         fs::create_dir_all(&path).expect(failed);
         path
+    }
+
+    /// Copies the files of a folder into the directory that all machines share.
+    pub(crate) fn share(&mut self, folder: &Path) {
+        let shared = self.of(None);
+        let copy = |entry: io::Result<DirEntry>| {
+            let entry = entry?;
+            fs::copy(entry.path(), shared.join(entry.file_name())).map(drop)
+        };
+        let copied = fs::read_dir(folder).and_then(|mut entries| entries.try_for_each(copy));
+        copied.expect("the directory for temporary files is writable");
     }
 
     /// Removes the name of the run's directory from a text, because it differs between two runs of a seed.

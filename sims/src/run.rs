@@ -89,6 +89,10 @@ impl<'a> Run<'a> {
         shared.plan().clone_from(&plan);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
         shared.fleet().is_checked = world.is_checked;
+        shared.fleet().is_searched = world.processes.is_some();
+        if let Some(migrated) = &world.migrated {
+            shared.directories().share(&migrated.files());
+        }
         shared.fleet().has_control_threads = plan.faults().any(|(_, it)| it.is_busy())
             && world.mutant != Some(Mutant::NoControlThread);
         shared.fleet().names.extend(world.outside.iter().map(|(name, _)| name.clone()));

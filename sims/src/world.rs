@@ -3,6 +3,7 @@
 #[cfg(feature = "app")]
 mod apps;
 mod drawing;
+mod migrated;
 mod outside;
 mod postgres;
 mod processes;
@@ -18,6 +19,7 @@ use futures_util::FutureExt;
 use umbel_actors::System;
 use umbel_cluster::Node;
 
+use self::migrated::{Migrate, Migrated};
 pub(crate) use self::processes::Call;
 pub use self::processes::Processes;
 use crate::fault::Faults;
@@ -69,6 +71,10 @@ pub struct World {
     is_plan_drawn: bool,
     /// The number of the machines that run an application.
     apps: usize,
+    /// The migrations of each application.
+    migrations: Vec<Migrate>,
+    /// The databases on which the run begins, unless they are empty.
+    pub(crate) migrated: Option<Migrated>,
     /// The step of the world's clock, a divisor of 100 ms. A packet arrives in a later step than it was
     /// sent in, so within a step no machine depends on another. A longer step is a slower network.
     pub(crate) step: Duration,
@@ -89,7 +95,7 @@ pub struct World {
     /// True if the run is drawn for Perfetto.
     pub(crate) draws_trace: bool,
     /// `Some` under [`search`](crate::search()).
-    processes: Option<Arc<Processes>>,
+    pub(crate) processes: Option<Arc<Processes>>,
     /// True under [`check`](crate::check()) and `search`.
     pub(crate) is_checked: bool,
     pub(crate) is_strict: bool,
@@ -125,6 +131,8 @@ impl World {
             plan: None,
             is_plan_drawn: false,
             apps: 0,
+            migrations: Vec::new(),
+            migrated: None,
             step: Duration::from_millis(1),
             lasts: Duration::from_secs(10),
             settles_within: Duration::from_secs(40),

@@ -64,3 +64,9 @@ pub use projections::{CaughtUpError, Projection};
 pub use register::Register;
 #[cfg(feature = "durable")]
 pub use stored::{Delivery, Publish, StoredEvent};
+
+/// Items for Umbel's other crates.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::settings::SimulatedDatabase;
+}

@@ -57,6 +57,10 @@ struct Member {
 }
 
 impl Members {
+    pub(crate) async fn migrate(database: &Database) -> Result<(), AppError> {
+        database.migrate("umbel-members", MIGRATIONS).await.map(drop).map_err(AppError::start)
+    }
+
     /// Creates the table if it is missing, and keeps the node in it until the end.
     pub(crate) async fn enter(
         &self,
@@ -64,7 +68,7 @@ impl Members {
         database: &Database,
         closing: &Closing,
     ) -> Result<(), AppError> {
-        database.migrate("umbel-members", MIGRATIONS).await.map_err(AppError::start)?;
+        Self::migrate(database).await?;
         let member = Member {
             database: database.clone(),
             address: node.address().unwrap_or_default(),

@@ -24,7 +24,7 @@ use crate::closing::Closing;
 use crate::error::AppError;
 use crate::process::{Cause, Process, Running, start_system, without_signals};
 use crate::progress::Progress;
-use crate::settings::{Deployment, Place, Settings};
+use crate::settings::{Deployment, Place, Settings, SimulatedDatabase};
 
 /// The folder of a voter's journal, within the folder of its node.
 const VOTER_FOLDER: &str = "voter";
@@ -59,17 +59,31 @@ impl AppBuilder {
         self
     }
 
-    /// Places the application on a simulated machine. All machines share `folder`, and the database at `postgres`.
+    /// Places the application on a simulated machine. All machines share `folder`, with a file of SQLite.
     #[doc(hidden)]
-    pub fn simulated(
+    pub fn simulated(self, node: NodeBuilder, folder: &Path) -> Self {
+        self.simulated_with(node, folder, SimulatedDatabase::Sqlite)
+    }
+
+    /// Places the application on a simulated machine. All machines share `folder` and the database.
+    #[doc(hidden)]
+    pub fn simulated_with(
         mut self,
         node: NodeBuilder,
         folder: &Path,
-        postgres: Option<&'static str>,
+        database: SimulatedDatabase,
     ) -> Self {
-        self.place = Place::Simulated { folder: folder.to_owned(), postgres };
+        self.place = Place::Simulated { folder: folder.to_owned(), database };
         self.node.simulated = Some(node);
         self
+    }
+
+    /// Runs the migrations for a simulation, which does not know whether this build has a database.
+    #[doc(hidden)]
+    pub async fn migrate_if_possible(self) -> Result<(), AppError> {
+        #[cfg(feature = "database")]
+        self.migrate().await?;
+        Ok(())
     }
 }
 

@@ -41,9 +41,21 @@ pub(crate) enum Place {
     Process,
     /// A test, with this folder as its working directory.
     Isolated(PathBuf),
-    /// A simulated machine, with the folder that all machines share, and the URL of its world's PostgreSQL.
+    /// A simulated machine, with the folder that all machines share.
     #[cfg_attr(not(feature = "ownership"), expect(dead_code, reason = "a simulation needs nodes"))]
-    Simulated { folder: PathBuf, postgres: Option<&'static str> },
+    Simulated { folder: PathBuf, database: SimulatedDatabase },
+}
+
+/// The database that a world gives to an application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SimulatedDatabase {
+    /// A file in the shared folder, whatever the settings say.
+    Sqlite,
+    /// The same file, but the start fails if the settings name PostgreSQL.
+    SqliteUnlessPostgres,
+    /// The server at this URL, with the other settings of `[database]`.
+    Postgres(&'static str),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::path::Path;
 
 use crate::host::Host;
 
@@ -17,8 +18,12 @@ pub(crate) enum Server {}
 pub(crate) enum Backends {}
 
 impl Server {
-    pub(crate) fn start(_: u64) -> Result<(Self, Backends), String> {
+    pub(crate) fn start(_: u64, _: Option<&Path>) -> Result<(Self, Backends), String> {
         Err("it needs Linux".into())
+    }
+
+    pub(crate) fn keep(self, _: &Path) -> io::Result<()> {
+        match self {}
     }
 }
 

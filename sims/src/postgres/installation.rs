@@ -10,6 +10,9 @@ use std::{env, fs, io};
 /// The oldest release that can be simulated.
 const MAJOR_MIN: u32 = 15;
 
+/// The folders in which Debian and Red Hat have one for each release.
+const PACKAGES: [&str; 2] = ["/usr/lib/postgresql", "/usr"];
+
 /// The user and the group `nobody`. PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65_534;
 
@@ -27,13 +30,12 @@ pub(super) struct Installation {
 impl Installation {
     /// Returns the first installation on the search path, or else the newest one of a Linux distribution.
     pub(super) fn find() -> Result<Self, String> {
-        let entries =
-            ["/usr/lib/postgresql", "/usr"].map(fs::read_dir).into_iter().flatten().flatten();
-        let mut packaged: Vec<_> =
-            entries.flatten().filter_map(|it| Self::at(&it.path().join("bin"))).collect();
-        packaged.sort_by_key(|it| it.major);
+        let packaged = || {
+            let entries = PACKAGES.map(fs::read_dir).into_iter().flatten().flatten().flatten();
+            entries.filter_map(|it| Self::at(&it.path().join("bin"))).max_by_key(|it| it.major)
+        };
         let path = env::var_os("PATH").unwrap_or_default();
-        match env::split_paths(&path).find_map(|it| Self::at(&it)).or(packaged.pop()) {
+        match env::split_paths(&path).find_map(|it| Self::at(&it)).or_else(packaged) {
             Some(found) if found.major >= MAJOR_MIN => Ok(found),
             Some(Self { folder, major, .. }) => Err(format!(
                 "{} has release {major}: put the programs of release {MAJOR_MIN} or later first in PATH",
@@ -103,7 +105,12 @@ impl Installation {
     }
 }
 
-fn copy(from: &Path, to: &Path, adapt: &dyn Fn(&Path) -> io::Result<()>) -> io::Result<()> {
+/// Copies a folder of data, and passes each new path to `adapt`.
+pub(super) fn copy(
+    from: &Path,
+    to: &Path,
+    adapt: &dyn Fn(&Path) -> io::Result<()>,
+) -> io::Result<()> {
     if from.is_dir() {
         fs::create_dir(to)?;
         fs::set_permissions(to, PermissionsExt::from_mode(0o700))?;

@@ -11,13 +11,15 @@ use tempfile::TempDir;
 
 use super::backends::{Backends, STUCK_AFTER};
 use super::control::SOCKET_VARIABLE;
-use super::installation::Installation;
+use super::installation::{Installation, copy};
 use crate::child::end_with_this_thread;
 
 const SHIM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/shim.so"));
 
-/// The interval of the check whether the server has started.
-const START_INTERVAL: Duration = Duration::from_millis(2);
+const DATA: &str = "data";
+
+/// The interval of the check whether the server has started or ended.
+const INTERVAL: Duration = Duration::from_millis(2);
 
 /// The processes beside the backends do not follow the world. These settings leave them no work that a query could notice.
 const SETTINGS: [&str; 16] = [
@@ -47,8 +49,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts a server. It also ends with the calling thread.
-    pub(crate) fn start(seed: u64) -> Result<(Self, Backends), String> {
+    /// Starts a server, on a copy of [kept](Self::keep) data or on an empty database. It also ends with the calling thread.
+    pub(crate) fn start(seed: u64, kept: Option<&Path>) -> Result<(Self, Backends), String> {
         if SHIM.is_empty() {
             return Err(
                 "umbel-sims could not link its library for the server: `cargo build -vv` shows why"
@@ -56,17 +58,35 @@ impl Server {
             );
         }
         let installation = Installation::find()?;
-        Self::start_of(&installation, seed).map_err(|why| why.to_string())
+        Self::start_of(&installation, seed, kept).map_err(|why| why.to_string())
     }
 
-    fn start_of(installation: &Installation, seed: u64) -> io::Result<(Self, Backends)> {
+    /// Stops the server cleanly, and copies its data into a new folder. No connection may be open.
+    pub(crate) fn keep(mut self, folder: &Path) -> io::Result<()> {
+        kill_process(Pid::from_child(&self.process), Signal::INT)?;
+        match poll(|| self.process.try_wait().transpose()).transpose()? {
+            Some(status) if status.success() => {
+                copy(&self.folder.path().join(DATA), folder, &|_| Ok(()))
+            }
+            _ => Err(io::Error::other("its shutdown has failed")),
+        }
+    }
+
+    fn start_of(
+        installation: &Installation,
+        seed: u64,
+        kept: Option<&Path>,
+    ) -> io::Result<(Self, Backends)> {
         let folder = TempDir::with_prefix("umbel-postgres-")?;
         let [data, shim, control, log] =
-            ["data", "shim.so", "control", "log"].map(|it| folder.path().join(it));
+            [DATA, "shim.so", "control", "log"].map(|it| folder.path().join(it));
         fs::write(&shim, SHIM)?;
         let listener = UnixListener::bind(&control)?;
         [folder.path(), &shim, &control].into_iter().try_for_each(|it| installation.give(it))?;
-        installation.create(&data)?;
+        match kept {
+            Some(kept) => copy(kept, &data, &|it| installation.give(it))?,
+            None => installation.create(&data)?,
+        }
         let mut command = installation.command("postgres", folder.path());
         command.arg("-D").arg(&data).arg("-k").arg(folder.path());
         let since_18 = (installation.major >= 18).then_some("io_method=sync");
@@ -84,24 +104,18 @@ impl Server {
     }
 
     fn wait_until_ready(&mut self, data: &Path, shim: &Path) -> Result<(), &'static str> {
-        for _ in 0..STUCK_AFTER.as_millis() / START_INTERVAL.as_millis() {
+        let started = poll(|| {
             if !matches!(self.process.try_wait(), Ok(None)) {
-                return Err("it has ended");
+                return Some(Err("it has ended"));
             }
             // The eighth line has the status.
-            let lock = fs::read_to_string(data.join("postmaster.pid")).unwrap_or_default();
-            if lock.lines().nth(7).is_some_and(|it| it.trim() == "ready") {
-                return self.has_loaded(shim).then_some(()).ok_or(
-                    "it has not loaded the simulator's library: set TMPDIR to a folder without `noexec` and spaces",
-                );
-            }
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "the server tells its start only in that file"
-            )]
-            std::thread::sleep(START_INTERVAL);
-        }
-        Err("it is not ready in time")
+            let lock = fs::read_to_string(data.join("postmaster.pid")).ok()?;
+            (lock.lines().nth(7)?.trim() == "ready").then_some(Ok(()))
+        });
+        started.unwrap_or(Err("it is not ready in time"))?;
+        self.has_loaded(shim).then_some(()).ok_or(
+            "it has not loaded the simulator's library: set TMPDIR to a folder without `noexec` and spaces",
+        )
     }
 
     /// Returns `true` also if that is unknown. The first connection then fails after a long time.
@@ -120,4 +134,13 @@ impl Drop for Server {
             let _ = self.process.wait();
         }
     }
+}
+
+/// Repeats a check until it has a result, or the server is taken for stuck.
+#[expect(clippy::disallowed_methods, reason = "the server announces neither its start nor its end")]
+fn poll<T>(mut check: impl FnMut() -> Option<T>) -> Option<T> {
+    (0..STUCK_AFTER.as_millis() / INTERVAL.as_millis()).find_map(|_| {
+        std::thread::sleep(INTERVAL);
+        check()
+    })
 }

@@ -1,8 +1,11 @@
 //! Whole applications on simulated machines.
 
 use std::convert::Infallible;
+use std::path::Path;
+use std::sync::Arc;
 
 use futures_util::FutureExt;
+use umbel_app::__private::SimulatedDatabase;
 use umbel_app::{App, AppBuilder, AppError};
 use umbel_cluster::Node;
 
@@ -16,6 +19,8 @@ impl World {
     /// `app` is called again after each end of a process. Without [`World::postgres`], the database is a real file of
     /// SQLite. Under `check`, that fails only if the test asks for it, by [`World::store_faults`] or in a [plan](World::plan).
     ///
+    /// Under `search`, the migrations run once, and seven seeds in eight begin on a copy of the result.
+    ///
     /// # Panics
     /// Panics if there would be more machines than [`MACHINES_MAX`](crate::MACHINES_MAX).
     pub fn apps(
@@ -23,6 +28,12 @@ impl World {
         count: usize,
         app: impl Fn() -> AppBuilder + Send + Sync + 'static,
     ) -> Self {
+        let app = Arc::new(app);
+        let migrated = app.clone();
+        self.migrations.push(Arc::new(move |host, folder| {
+            let migrating = host.place_app(migrated(), folder).migrate_if_possible();
+            migrating.map(|done| done.map_err(|why| why.to_string())).boxed()
+        }));
         self.apps += count;
         self.nodes(count, move |host| start(host, app()))
     }
@@ -55,11 +66,20 @@ impl Host {
     /// ignores configured addresses, folders, certificates and voters.
     ///
     /// # Errors
-    /// Returns the error of [`AppBuilder::start`].
+    /// Returns the error of [`AppBuilder::start`]. Under `search`, that fails if `database.url` names PostgreSQL and
+    /// the world has none.
     pub async fn app(&self, app: AppBuilder) -> Result<App, AppError> {
-        let postgres =
-            self.shared().store().databases.postgres.is_some().then_some(World::POSTGRES_URL);
-        app.simulated(self.node(), &self.shared_directory(), postgres).start().await
+        self.place_app(app, &self.shared_directory()).start().await
+    }
+
+    fn place_app(&self, app: AppBuilder, folder: &Path) -> AppBuilder {
+        let has_postgres = self.shared().store().databases.postgres.is_some();
+        let database = match (has_postgres, self.shared().fleet().is_searched) {
+            (true, _) => SimulatedDatabase::Postgres(World::POSTGRES_URL),
+            (false, true) => SimulatedDatabase::SqliteUnlessPostgres,
+            (false, false) => SimulatedDatabase::Sqlite,
+        };
+        app.simulated_with(self.node(), folder, database)
     }
 }
 

@@ -1,11 +1,14 @@
 //! A real PostgreSQL in a world.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 
 use super::World;
+use crate::plan::AnyFault;
 use crate::postgres::serve;
+use crate::store_fault::StoreFault;
 
 /// The host name of the server.
 const NAME: &str = "postgres";
@@ -43,5 +46,14 @@ impl World {
         self.outside.push((NAME.to_owned(), Arc::new(program)));
         self.has_postgres = true;
         self
+    }
+
+    /// Moves the world of a scenario from the simulated store to PostgreSQL, which needs sockets and cannot be restored.
+    #[doc(hidden)]
+    pub fn on_postgres(self) -> Self {
+        let mut plan = self.all_planned();
+        plan.0.retain(|it| !matches!(it.fault, AnyFault::Store(StoreFault::Restored { .. })));
+        // Each request to the server takes two steps.
+        Self { is_strict: false, step: Duration::from_millis(1), ..self.plan(plan).postgres() }
     }
 }

@@ -7,13 +7,14 @@ use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{env, fs, io};
 
 use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
 
-use super::World;
+use super::{Migrated, World};
 use crate::fault::Planned;
 use crate::machine::panicked;
 use crate::outcome::{Outcome, Violation};
@@ -52,6 +53,8 @@ pub struct Processes {
     pub(crate) call: Call,
     /// True if the test prints the output of each run.
     pub(crate) shows_output: bool,
+    /// The folder of the migrated databases, from the first run that needs them. `None` if a migration has failed.
+    pub(crate) migrated: Arc<OnceLock<Option<TempDir>>>,
 }
 
 /// One call of a test.
@@ -74,6 +77,15 @@ struct Request {
     keep_lines: bool,
     tells_story: bool,
     draws_trace: bool,
+    job: Job,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Job {
+    /// Runs the world, on these databases or on empty ones.
+    Run(Option<Migrated>),
+    /// Runs only its migrations.
+    Migrate(Migrated),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -109,10 +121,34 @@ impl Processes {
     /// # Panics
     /// Panics if the run has panicked, and with the last output of a process that ends without a result.
     pub(super) fn take(&self, world: &World, take: Take) -> (Outcome, Seen) {
+        let migrated = if world.begins_migrated() { self.migrated(world) } else { None };
+        self.work(world, take, Job::Run(migrated))
+    }
+
+    /// Returns the migrated databases. If a migration fails, each run repeats that, and reports it.
+    fn migrated(&self, world: &World) -> Option<Migrated> {
+        let migrated = |folder: &TempDir| Migrated(folder.path().to_owned());
+        let folder = self.migrated.get_or_init(|| {
+            let folder = TempDir::with_prefix("umbel-migrated-").ok()?;
+            self.work(world, Take::First, Job::Migrate(migrated(&folder))).0.ok.then_some(folder)
+        });
+        folder.as_ref().map(migrated)
+    }
+
+    fn work(&self, world: &World, take: Take, job: Job) -> (Outcome, Seen) {
         let World { seed, is_plan_drawn, keep_lines, tells_story, draws_trace, .. } = *world;
         let (call, plan) = (self.call.clone(), world.plan.clone());
-        let request =
-            Request { call, seed, take, plan, is_plan_drawn, keep_lines, tells_story, draws_trace };
+        let request = Request {
+            call,
+            seed,
+            take,
+            plan,
+            is_plan_drawn,
+            keep_lines,
+            tells_story,
+            draws_trace,
+            job,
+        };
         match self.ask(&request).unwrap_or_else(|why| Err(why.to_string())) {
             Ok(Ran(outcome, seen)) => (outcome, seen),
             Err(why) => panic!(
@@ -122,7 +158,7 @@ impl Processes {
     }
 
     fn ask(&self, request: &Request) -> io::Result<Result<Ran, String>> {
-        let folder = tempfile::TempDir::with_prefix("umbel-run-")?;
+        let folder = TempDir::with_prefix("umbel-run-")?;
         let [asked, answered, output] = [REQUEST, ANSWER, OUTPUT].map(|it| folder.path().join(it));
         fs::write(&asked, serde_json::to_vec(request)?)?;
         let file = fs::File::create(&output)?;
@@ -189,8 +225,17 @@ impl Processes {
         world: impl Fn(u64) -> World,
         check: impl Fn() -> Result<(), String>,
     ) -> io::Result<()> {
-        let Request { call, seed, take, plan, is_plan_drawn, keep_lines, tells_story, draws_trace } =
-            serde_json::from_slice(&fs::read(folder.join(REQUEST))?)?;
+        let Request {
+            call,
+            seed,
+            take,
+            plan,
+            is_plan_drawn,
+            keep_lines,
+            tells_story,
+            draws_trace,
+            job,
+        } = serde_json::from_slice(&fs::read(folder.join(REQUEST))?)?;
         if call.number > self.call.number {
             return Ok(());
         }
@@ -202,8 +247,12 @@ impl Processes {
         }
         fs::remove_file(folder.join(REQUEST))?;
         let ran = catch_unwind(AssertUnwindSafe(|| {
-            World { plan, is_plan_drawn, keep_lines, tells_story, draws_trace, ..world(seed) }
-                .take_here(take)
+            let world =
+                World { plan, is_plan_drawn, keep_lines, tells_story, draws_trace, ..world(seed) };
+            match job {
+                Job::Run(migrated) => World { migrated, ..world }.take_here(take),
+                Job::Migrate(into) => world.migrate(&into),
+            }
         }));
         let ran =
             ran.map_err(panicked).and_then(|(outcome, seen)| check().map(|()| Ran(outcome, seen)));

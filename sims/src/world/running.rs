@@ -2,13 +2,13 @@
 
 use std::sync::mpsc::channel;
 
-use super::World;
+use super::{Migrated, World};
 use crate::admission::NotAdmitted;
 use crate::ambient::{Ambient, Runtimes, in_force};
 use crate::assertions::Collecting;
 use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
-use crate::postgres::Server;
+use crate::postgres::{Backends, Server};
 use crate::progress::Progress;
 use crate::run::Run;
 use crate::seen::Seen;
@@ -103,12 +103,20 @@ impl World {
 
     /// Runs the world in this process.
     pub(super) fn take_here(&self, take: Take) -> (Outcome, Seen) {
+        let (_server, postgres) = self.start_postgres().unzip();
+        self.take_with(take, postgres)
+    }
+
+    /// Starts the world's server, if it has one.
+    pub(super) fn start_postgres(&self) -> Option<(Server, Backends)> {
+        let data = self.migrated.as_ref().map(Migrated::postgres);
+        let started = self.has_postgres.then(|| Server::start(self.seed, data.as_deref()))?;
+        Some(started.unwrap_or_else(|why| panic!("cannot start PostgreSQL: {why}")))
+    }
+
+    pub(super) fn take_with(&self, take: Take, postgres: Option<Backends>) -> (Outcome, Seen) {
         let world = self.clone();
         let mut runtimes = Runtimes::new().unwrap_or_else(|why| panic!("{why}"));
-        let start = || {
-            Server::start(self.seed).unwrap_or_else(|why| panic!("cannot start PostgreSQL: {why}"))
-        };
-        let (_server, postgres) = self.has_postgres.then(start).unzip();
         let ambient = match take {
             Take::Second if self.is_strict => Ambient::perturbed(self.seed),
             _ => Ambient::new(self.seed),

@@ -27,6 +27,12 @@ pub(crate) fn fails(build: impl Fn(World) -> World + Sync) -> String {
     Test::default().run(&build).unwrap_err()
 }
 
+/// Returns the report of a search. A test can call it only once, because its processes skip earlier searches.
+#[cfg(feature = "app")]
+pub(crate) fn finds(build: impl Fn(World) -> World + Sync) -> String {
+    Test::default().in_processes().run(&build).unwrap_err()
+}
+
 /// Returns whether PostgreSQL is installed, and else notes that the test is skipped.
 pub(crate) fn has_postgres() -> bool {
     umbel_testkit::postgres::binaries_or_skip().is_some()

@@ -15,17 +15,11 @@ use umbel::app::AppBuilder;
 use umbel::database::{Migration, sqlx};
 use umbel::durable::Failure;
 use umbel::http::Problem;
-use umbel_sims::__private::Test;
-use umbel_sims::{Client, World, search, simulation, sometimes};
+use umbel_sims::{Client, search, simulation, sometimes};
 
-use crate::programs::{calm, passes};
+use crate::programs::{calm, finds, passes};
 
 const MS: Duration = Duration::from_millis(1);
-
-/// Returns the report of a search. A test can call it only once, because its processes skip earlier searches.
-fn finds(build: impl Fn(World) -> World + Sync) -> String {
-    Test::default().in_processes().run(&build).unwrap_err()
-}
 
 fn panic_of(test: fn()) -> String {
     let panic = std::panic::catch_unwind(test).unwrap_err();

@@ -8,7 +8,7 @@ use umbel_modules::__private::ClusterSection;
 use umbel_ownership::{Ownership, OwnershipBuilder};
 
 use crate::error::AppError;
-use crate::settings::{Deployment, Place, Settings};
+use crate::settings::{Deployment, Place, Settings, SimulatedDatabase};
 
 /// Pods that start together enter DNS one after the other, so it is asked often.
 const DNS_INTERVAL: Duration = Duration::from_secs(2);
@@ -18,18 +18,20 @@ impl Settings {
     pub(crate) fn for_node(mut self) -> Result<Self, AppError> {
         check_times(&self.cluster)?;
         match self.place {
-            Place::Simulated { postgres, .. } => self.simulate(postgres),
-            _ => self.check_node().map_err(AppError::start)?,
+            Place::Simulated { database, .. } => self.simulate(database),
+            _ => self.check_node(),
         }
+        .map_err(AppError::start)?;
         Ok(self)
     }
 
     /// Removes the settings that name real machines and files.
-    #[cfg_attr(
-        not(feature = "database"),
-        expect(unused_variables, reason = "there is no database")
-    )]
-    fn simulate(&mut self, postgres: Option<&str>) {
+    fn simulate(&mut self, database: SimulatedDatabase) -> Result<(), &'static str> {
+        if database == SimulatedDatabase::SqliteUnlessPostgres && self.has_postgres() {
+            return Err(
+                "`database.url` names PostgreSQL, and the world has none: add it by `World::postgres`",
+            );
+        }
         let real = std::mem::take(&mut self.cluster);
         self.cluster.roles = real.roles;
         self.cluster.lease = real.lease;
@@ -38,16 +40,14 @@ impl Settings {
         self.app.folder = None;
         self.app.probes = None;
         #[cfg(feature = "database")]
-        {
-            let real = self.config.database.take();
-            self.config.database = postgres.map(|url| {
-                let url = url.parse().expect("the simulation's URL is valid");
-                let mut config =
-                    real.unwrap_or_else(|| umbel_modules::DatabaseConfig::new(Clone::clone(&url)));
-                config.url = url;
-                config
-            });
+        if let (real, SimulatedDatabase::Postgres(url)) = (self.config.database.take(), database) {
+            let url = url.parse().expect("the simulation's URL is valid");
+            let mut config =
+                real.unwrap_or_else(|| umbel_modules::DatabaseConfig::new(Clone::clone(&url)));
+            config.url = url;
+            self.config.database = Some(config);
         }
+        Ok(())
     }
 
     /// Refuses settings that do not fit the deployment.
