@@ -7,6 +7,8 @@ mod attention;
 #[cfg(feature = "command")]
 mod busy;
 #[cfg(feature = "command")]
+mod database;
+#[cfg(feature = "command")]
 mod durable;
 #[cfg(feature = "command")]
 mod failover;

@@ -13,6 +13,7 @@ use umbel_ownership::Ownership;
 
 use self::bank::{Account, Courier, FORBIDDEN};
 use self::staff::{Branch, Statements};
+use super::database::Database;
 use crate::chance::Chance;
 use crate::fault::Faults;
 use crate::host::Host;
@@ -45,13 +46,14 @@ pub(super) fn world(seed: u64) -> World {
 }
 
 async fn start(host: Host, seed: u64, is_alone: bool) -> Result<Node, StartError> {
-    host.store().forbid_event(FORBIDDEN);
     host.store().check_fences();
     let node = host.node().start().await?;
     let started = node.clone();
     tokio::spawn(async move {
         let work = async {
-            let durables = persist(&host, || open(&host, &node, is_alone)).await;
+            let database = Database::open(&host).await;
+            persist(&host, || database.forbid_event(FORBIDDEN)).await;
+            let durables = persist(&host, || open(&database, &node, is_alone)).await;
             let branch = persist(&host, || run(&host, &durables, seed)).await;
             if matches!(seed % 8, 5 | 7) {
                 host.store().make_uneven();
@@ -69,11 +71,11 @@ async fn start(host: Host, seed: u64, is_alone: bool) -> Result<Node, StartError
     Ok(started)
 }
 
-async fn open(host: &Host, node: &Node, is_alone: bool) -> Result<Durables, Failure> {
+async fn open(database: &Database, node: &Node, is_alone: bool) -> Result<Durables, Failure> {
     if is_alone {
-        return Ok(Durables::start(node.system(), host.store()).await?);
+        return database.durables(node.system()).await;
     }
-    Ok(Durables::start::<OnCluster>(&Ownership::start(node).await?, host.store()).await?)
+    database.durables::<OnCluster>(&Ownership::start(node).await?).await
 }
 
 /// Runs both kinds, with limits that are small enough to be reached. In some seeds the third node only calls.

@@ -9,12 +9,13 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use umbel_actors::storage::{OpenMode, Storage};
 use umbel_cluster::{Node, StartError};
-use umbel_cluster_durable::{OnCluster, StoreLog};
+use umbel_cluster_durable::OnCluster;
 use umbel_durable::store::shard_of;
-use umbel_durable::{Actors, Durable, Durables, Failover, Failure, Options};
+use umbel_durable::{Actors, Durable, Failover, Failure, Options};
 use umbel_ownership::Ownership;
 
 use self::actors::{Effects, Job, Tally};
+use super::database::Database;
 use super::durable::persist;
 use super::planted::Planted;
 use crate::chance::Chance;
@@ -159,15 +160,16 @@ async fn start(host: Host, story: Story) -> Result<Node, StartError> {
 }
 
 async fn work(host: &Host, node: &Node, story: Story) {
+    let database = Database::open(host).await;
     let open = || async {
         let mut builder = Ownership::builder(node);
         if host.mutant() == Some(Mutant::OutlastsLoan) {
             builder = builder.probe(Planted(host.mutant()));
         }
         if !story.has_voters {
-            builder = builder.shared_log(StoreLog::new(host.store()));
+            builder = builder.shared_log(database.log());
         }
-        Ok(Durables::start::<OnCluster>(&builder.start().await?, host.store()).await?)
+        database.durables::<OnCluster>(&builder.start().await?).await
     };
     let durables = persist(host, open).await;
     let mut options = Options::new().resource(host.clone());

@@ -8,13 +8,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use umbel_cluster::{Node, StartError};
-use umbel_cluster_durable::{OnCluster, StoreLog};
+use umbel_cluster_durable::OnCluster;
 use umbel_durable::store::shard_of;
-use umbel_durable::{Actors, Durable, Durables, Failure};
+use umbel_durable::{Actors, Durable, Failure};
 use umbel_ownership::{EntityOptions, Ownership};
 
 use self::actors::{Count, Counter, Leased, Revocable};
 use self::books::{Books, Target};
+use super::database::Database;
 use super::durable::persist;
 use super::failover::stall_ms;
 use super::planted::Planted;
@@ -108,16 +109,16 @@ async fn start(host: Host, story: Story) -> Result<Node, StartError> {
 }
 
 async fn work(host: &Host, node: &Node, story: Story) {
+    let database = Database::open(host).await;
     let open = || async {
         let mut builder = Ownership::builder(node).probe(Planted(host.mutant()));
         if !story.has_voters {
-            builder = builder.shared_log(StoreLog::new(host.store()));
+            builder = builder.shared_log(database.log());
         }
         Ok(builder.start().await?)
     };
     let owned = persist(host, open).await;
-    let durables = || async { Ok(Durables::start::<OnCluster>(&owned, host.store()).await?) };
-    let durables = persist(host, durables).await;
+    let durables = persist(host, || database.durables::<OnCluster>(&owned)).await;
     let run =
         || async { Ok(tokio::try_join!(durables.run::<Revocable>(), durables.run::<Leased>())?) };
     let declare = || async {

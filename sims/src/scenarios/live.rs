@@ -10,10 +10,11 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 use umbel_cluster::{Node, StartError};
 use umbel_cluster_durable::OnCluster;
-use umbel_durable::{Durables, Failure};
+use umbel_durable::Failure;
 use umbel_ownership::Ownership;
 
 use self::site::{Books, INVARIANTS, NODES, PAUSE, Site, Story};
+use super::database::Database;
 use super::durable::persist;
 use crate::chance::Chance;
 use crate::fault::Faults;
@@ -57,7 +58,6 @@ pub(super) fn world(seed: u64) -> World {
 }
 
 async fn start(host: Host, story: Story) -> Result<Node, StartError> {
-    host.store().forbid_event(actors::FORGED_LINE);
     host.oracle::<Books>().lock().restarts(host.number());
     let node = host.node().start().await?;
     let started = node.clone();
@@ -72,9 +72,10 @@ async fn start(host: Host, story: Story) -> Result<Node, StartError> {
 }
 
 async fn work(host: &Host, node: &Node, story: Story) {
+    let database = Database::open(host).await;
+    persist(host, || database.forbid_event(actors::FORGED_LINE)).await;
     let owned = persist(host, || async { Ok(Ownership::start(node).await?) }).await;
-    let durables = || async { Ok(Durables::start::<OnCluster>(&owned, host.store()).await?) };
-    let durables = persist(host, durables).await;
+    let durables = persist(host, || database.durables::<OnCluster>(&owned)).await;
     let site = persist(host, || Site::open(host, node, &owned, &durables, story)).await;
     tokio::join!(
         site.write_and_compare(),

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel_cluster::{Node, StartError};
-use umbel_cluster_durable::StoreLog;
 use umbel_ownership::{Ownership, OwnershipBuilder};
 
 pub(crate) use self::application::Application;
 pub(crate) use self::history::History;
 pub(crate) use self::raft::Raft;
 pub(crate) use self::stage::{Event, Process, Stage};
+use super::database::Database;
 use crate::chance::Chance;
 use crate::fault::{Fault, Faults, Planned};
 use crate::host::Host;
@@ -157,10 +157,10 @@ fn world(seed: u64, table: Table) -> World {
 }
 
 impl Table {
-    fn builder(self, host: &Host, node: &Node) -> OwnershipBuilder {
+    fn builder(self, database: &Database, node: &Node) -> OwnershipBuilder {
         match self {
             Self::Voters => Ownership::builder(node).voters(VOTERS),
-            Self::SharedLog => Ownership::builder(node).shared_log(StoreLog::new(host.store())),
+            Self::SharedLog => Ownership::builder(node).shared_log(database.log()),
         }
     }
 }
@@ -185,7 +185,10 @@ async fn work(host: &Host, node: &Node, table: Table) {
     let stage = Stage::simulated(host);
     let application = match table {
         Table::Voters => Application::start(&stage, node, host.storage()).await,
-        Table::SharedLog => Application::start_by(&stage, node, || table.builder(host, node)).await,
+        Table::SharedLog => {
+            let database = Database::open(host).await;
+            Application::start_by(&stage, node, || table.builder(&database, node)).await
+        }
     };
     tokio::join!(
         persist(&stage, || alarms::declare(host, &application.owned)),

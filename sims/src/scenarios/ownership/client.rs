@@ -17,6 +17,7 @@ use super::deadline::within;
 use super::{History, PAUSE, Stage, Table, VOTERS, alarms, persist};
 use crate::host::Host;
 use crate::mutant::Mutant;
+use crate::scenarios::database::Database;
 
 /// The next version of [`Signal`].
 #[derive(Message, Serialize, Deserialize)]
@@ -136,7 +137,8 @@ fn require(holds: bool, otherwise: String) -> Checked<()> {
 impl Client {
     async fn start(host: &Host, node: &Node, table: Table) -> Self {
         let stage = Stage::simulated(host);
-        let builder = || table.builder(host, node).probe(stage.clone());
+        let database = Database::open(host).await;
+        let builder = || table.builder(&database, node).probe(stage.clone());
         let owned = persist(&stage, || builder().start()).await;
         persist(&stage, || Self::find(host.clone(), owned.clone())).await
     }
