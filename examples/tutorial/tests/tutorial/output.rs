@@ -24,9 +24,9 @@ fn masked(text: &str) -> Vec<Vec<&str>> {
     text.lines().map(words).filter(|words| !words.is_empty()).collect()
 }
 
-/// Returns the words of a line, with one `*` for each time, address or id.
+/// Returns the words of a line, with one `*` for each time, address, id or place in the code.
 fn words(line: &str) -> Vec<&str> {
-    // The machine, the room and the song of a repeated call follow from the seed.
+    // The machine and the song of a repeated call follow from the seed.
     for mark in [" first: Playlist/", " a second time: Playlist/"] {
         if line.contains(mark) && line.contains(". Song ") {
             return vec![mark];
@@ -42,7 +42,7 @@ fn words(line: &str) -> Vec<&str> {
         let is_varying = !marks.is_empty() && marks.iter().all(|it| MARKS.contains(it));
         if let Some((key @ ("seed" | "at" | "trace"), _)) = word.split_once('=') {
             words.push(key);
-        } else if is_varying && bare.starts_with(is_digit) {
+        } else if is_varying && bare.starts_with(is_digit) || bare.contains(".rs:") {
             words.push("*");
         } else if is_varying && words.last().is_some_and(|it| it.chars().all(is_digit)) {
             // A unit that stands apart from its number.
