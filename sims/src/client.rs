@@ -3,6 +3,7 @@
 mod exchange;
 mod response;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,9 @@ const PAUSES_MS_MAX: [usize; 4] = [20, 200, 400, 1_000];
 /// The time after which the client gives an attempt up.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
+/// The time for which the client avoids a machine after that.
+const AVOIDS_FOR: Duration = Duration::from_secs(10);
+
 /// The pause after an attempt that has failed.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -37,7 +41,7 @@ const LEAVES_WITHIN_MS: u64 = 1_024;
 
 /// The client of a simulated application's routes. [`World::client`](crate::World::client) provides it. Cheap to clone.
 ///
-/// It behaves as real clients do behind a load balancer. Each attempt goes to any of the machines. While the faults last,
+/// It behaves as real clients do behind a load balancer. Each attempt goes to any machine that has not timed out lately. While the faults last,
 /// it pauses before each request, and sometimes resets its connection in the middle of one. Requests that begin together stay together.
 ///
 /// ```
@@ -49,7 +53,14 @@ const LEAVES_WITHIN_MS: u64 = 1_024;
 #[derive(Clone)]
 pub struct Client {
     host: Host,
-    chance: Arc<Mutex<Chance>>,
+    balancer: Arc<Mutex<Balancer>>,
+}
+
+/// The choice of a machine for each attempt.
+struct Balancer {
+    chance: Chance,
+    /// The machines that have let an attempt time out, each with the time until which it is avoided.
+    avoided: BTreeMap<usize, Duration>,
 }
 
 /// A request of a [`Client`]. Awaiting it **repeats it until it is answered**, so it must be safe to repeat.
@@ -69,7 +80,8 @@ pub struct Request {
 impl Client {
     pub(crate) fn new(host: Host) -> Self {
         host.shared().fleet().resetting.insert(host.number());
-        Self { chance: Arc::new(Mutex::new(Chance::new(host.seed()))), host }
+        let balancer = Balancer { chance: Chance::new(host.seed()), avoided: BTreeMap::new() };
+        Self { balancer: Arc::new(Mutex::new(balancer)), host }
     }
 
     /// Returns a GET of a path, such as `/orders?page=2`.
@@ -127,8 +139,14 @@ impl Client {
 
     /// Draws the machine of an attempt, and the time for which the client waits.
     fn draw_attempt(&self) -> (usize, Duration) {
-        let (fleet, mut chance) = (self.host.shared().fleet(), self.chance.lock());
-        let machines: Vec<_> = fleet.in_service.range(..fleet.clients_from).copied().collect();
+        let Balancer { chance, avoided } = &mut *self.balancer.lock();
+        let now = self.host.now();
+        avoided.retain(|_, until| now < *until);
+        let fleet = self.host.shared().fleet();
+        let mut machines: Vec<_> = fleet.in_service.range(..fleet.clients_from).copied().collect();
+        if machines.iter().any(|it| !avoided.contains_key(it)) {
+            machines.retain(|it| !avoided.contains_key(it));
+        }
         let machine = machines.get(chance.below(machines.len())).copied().unwrap_or_default();
         if !self.host.faults_are_over() && chance.one_in(LEAVES_ONE_IN) {
             return (machine, Duration::from_millis(chance.logarithmic(LEAVES_WITHIN_MS)));
@@ -185,6 +203,10 @@ impl Request {
             self.client
                 .host
                 .note(format_args!("leaves {method} {path} to m{machine} after {within:?}"));
+            if within == ANSWER_WITHIN {
+                let until = self.client.host.now() + AVOIDS_FOR;
+                self.client.balancer.lock().avoided.insert(machine, until);
+            }
             return None;
         };
         response.ok()

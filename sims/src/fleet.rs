@@ -43,6 +43,8 @@ pub(crate) struct Fleet {
     /// True under `search`.
     #[cfg_attr(not(feature = "app"), expect(dead_code, reason = "only an application differs"))]
     pub(crate) is_searched: bool,
+    /// True if no thread outside the world can hold a lock.
+    pub(crate) is_alone: bool,
     /// The machines of a `Client`, whose sockets follow `SO_LINGER`.
     pub(crate) resetting: BTreeSet<usize>,
     pub(crate) timed_syncs: TimedSyncs,

@@ -1,6 +1,7 @@
 //! A program's access to its simulated machine.
 
 use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -210,7 +211,7 @@ impl Host {
 
     /// Opens a port for all machines, without a socket.
     pub(crate) fn listen(&self, port: u16) -> Port {
-        Port::open(self.shared.clone(), self.place, format!("10.0.0.{}:{port}", self.number()))
+        Port::open(self.shared.clone(), self.place, format!("{}:{port}", ip_of(self.number())))
     }
 
     /// Returns the bug that is planted in this world.
@@ -277,5 +278,9 @@ impl Buggify for Points {
 }
 
 pub(crate) fn address(machine: usize) -> String {
-    format!("10.0.0.{machine}:7400")
+    format!("{}:7400", ip_of(machine))
+}
+
+pub(crate) fn ip_of(machine: usize) -> IpAddr {
+    Ipv4Addr::new(10, 0, 0, machine as u8).into()
 }

@@ -46,6 +46,8 @@ const TICK: Duration = Duration::from_millis(1);
 pub(crate) struct Kernel {
     shared: Arc<Shared>,
     place: Place,
+    /// True if no thread outside the world can hold a lock.
+    is_alone: bool,
     /// `None` once the process has ended.
     runtime: Mutex<Option<Handle>>,
     chance: Mutex<Chance>,
@@ -90,9 +92,11 @@ impl Kernel {
 
     pub(crate) fn new(shared: Arc<Shared>, place: Place, runtime: Handle) -> Arc<Self> {
         let chance = Chance::new(shared.network().draw(place, KERNEL));
+        let is_alone = shared.fleet().is_alone;
         Arc::new(Self {
             shared,
             place,
+            is_alone,
             runtime: Mutex::new(Some(runtime)),
             chance: Mutex::new(chance),
             threads: Mutex::default(),

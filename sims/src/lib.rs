@@ -90,6 +90,8 @@ mod network;
 mod network_fault;
 mod operation;
 mod outcome;
+#[cfg(target_os = "linux")]
+mod own_sql;
 mod plan;
 #[cfg_attr(
     not(all(

@@ -219,7 +219,12 @@ impl Network {
 
     /// Returns whether this incarnation of the process is running.
     pub(crate) fn runs(&self, place: Place) -> bool {
-        self.machines[place.machine].life == Some(place.life)
+        self.life_of(place.machine) == Some(place.life)
+    }
+
+    /// Returns the incarnation of the process that is running on a machine.
+    pub(crate) fn life_of(&self, machine: usize) -> Option<u32> {
+        self.machines[machine].life
     }
 
     // --- Faults -----------------------------------------------------------------------------------

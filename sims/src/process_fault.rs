@@ -40,7 +40,7 @@ pub enum ProcessFault {
     Interrupt {
         /// The kind of the point.
         at: Point,
-        /// The only method whose points count, such as `Account::withdraw`. A sync has no method.
+        /// The only method whose points count, such as `Account::withdraw`. A sync and a write have no method.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         method: Option<String>,
         /// The number of such points that pass first.
@@ -94,6 +94,9 @@ pub enum Point {
     BeforeSync,
     /// A sync has taken effect, and has not returned.
     Sync,
+    /// A statement of your own SQL that changes rows is about to reach the database. On SQLite, this is no point within a
+    /// transaction.
+    BeforeWrite,
 }
 
 /// The effect of [`ProcessFault::Interrupt`]. Times are in milliseconds of the world's clock.
@@ -177,7 +180,11 @@ impl ProcessFault {
             Self::SlowTurns { actors_percent, percent, max_ms } => {
                 actors_percent.max(percent) <= 100 && max_ms <= ms_max
             }
-            Self::Interrupt { at: Point::BeforeSync | Point::Sync, method: Some(_), .. } => false,
+            Self::Interrupt {
+                at: Point::BeforeSync | Point::Sync | Point::BeforeWrite,
+                method: Some(_),
+                ..
+            } => false,
             Self::Interrupt { mut by, .. } => by.ms().is_none_or(|ms| *ms <= ms_max),
             Self::NoDestructors {} => true,
             Self::Busy { node, ms } => node < nodes && ms <= ms_max,

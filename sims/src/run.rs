@@ -90,6 +90,7 @@ impl<'a> Run<'a> {
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
         shared.fleet().is_checked = world.is_checked;
         shared.fleet().is_searched = world.processes.is_some();
+        shared.fleet().is_alone = world.is_alone;
         if let Some(migrated) = &world.migrated {
             shared.directories().share(&migrated.files());
         }

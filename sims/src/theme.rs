@@ -13,6 +13,9 @@ use crate::store_fault::StoreFault;
 /// A pause that outlasts a default lease, and the election after it.
 const LONG_PAUSE_MS: u64 = 10_000;
 
+/// A pause in which another node takes over, and the clients go on for a while.
+const OVERTAKEN_PAUSE_MS: u64 = 20_000;
+
 const POINTS: [Point; 6] = [
     Point::Await,
     Point::Answer,
@@ -65,6 +68,18 @@ pub(crate) fn extend(chance: Chance, plan: Plan, span_ms: u64) -> Plan {
     if crashes {
         drawing.interruptions();
     }
+    drawing.plan
+}
+
+/// Adds interruptions before the writes of a program's own SQL.
+pub(crate) fn interrupt_writes(chance: Chance, plan: Plan, span_ms: u64) -> Plan {
+    let mut drawing = Drawing { chance, nodes: 0, span_ms, plan };
+    let by = match drawing.chance.below(4) {
+        0 => Interruption::Pause(OVERTAKEN_PAUSE_MS),
+        1 => drawing.crash(),
+        _ => return drawing.plan,
+    };
+    drawing.interrupt(Point::BeforeWrite, by);
     drawing.plan
 }
 
@@ -136,17 +151,17 @@ impl Drawing {
         let percent = self.one_of([0, 30, 70]);
         for point in POINTS {
             if self.chance.below(100) < percent {
-                let down_ms = self.chance.logarithmic(2_048);
-                let kill = Interruption::Kill(down_ms);
-                let by = self.one_of([
-                    kill,
-                    kill,
-                    Interruption::PowerLoss(down_ms),
-                    Interruption::Reset,
-                ]);
+                let by = self.crash();
                 self.interrupt(point, by);
             }
         }
+    }
+
+    /// Draws the end of a process, or of its connections.
+    fn crash(&mut self) -> Interruption {
+        let down_ms = self.chance.logarithmic(2_048);
+        let kill = Interruption::Kill(down_ms);
+        self.one_of([kill, kill, Interruption::PowerLoss(down_ms), Interruption::Reset])
     }
 
     /// Counts points from the start, which meets even a short workload, or else from any moment.

@@ -98,6 +98,7 @@ impl Turns {
     /// Returns the delay of a server's answer, or `None` if it is lost.
     pub(crate) fn answers(&mut self, machine: usize, to: usize, request: &str) -> Option<Duration> {
         let delay = self.scheduler.answer_delay(machine);
+        self.history.answers(self.now);
         if delay != Some(Duration::ZERO) {
             let fate = delay.map_or("lost".into(), |it| format!("late by {it:?}"));
             let text = format!("the answer to {request} of m{to} is {fate}");

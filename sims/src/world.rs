@@ -96,6 +96,8 @@ pub struct World {
     pub(crate) draws_trace: bool,
     /// `Some` under [`search`](crate::search()).
     pub(crate) processes: Option<Arc<Processes>>,
+    /// True if the real process has no thread that could hold a lock beside those of this run.
+    pub(crate) is_alone: bool,
     /// True under [`check`](crate::check()) and `search`.
     pub(crate) is_checked: bool,
     pub(crate) is_strict: bool,
@@ -148,6 +150,7 @@ impl World {
             tells_story: false,
             draws_trace: false,
             processes: None,
+            is_alone: false,
             is_checked: false,
             is_strict: false,
             skips_destructors: false,

@@ -2,7 +2,6 @@
 
 use std::error::Error;
 use std::future::poll_fn;
-use std::net::Ipv4Addr;
 use std::pin::Pin;
 
 use hyper::body::Body;
@@ -12,6 +11,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
 use super::response::Response;
+use crate::host::ip_of;
 
 /// The port of a simulated application.
 const PORT: u16 = 8080;
@@ -24,7 +24,7 @@ pub(super) async fn exchange(
 ) -> Result<Response, Box<dyn Error + Send + Sync>> {
     request.headers_mut().entry(HOST).or_insert(format!("n{machine}:{PORT}").parse()?);
     // A name would be resolved on a thread.
-    let stream = TcpStream::connect((Ipv4Addr::new(10, 0, 0, machine as u8), PORT)).await?;
+    let stream = TcpStream::connect((ip_of(machine), PORT)).await?;
     if resets {
         stream.set_zero_linger()?;
     }

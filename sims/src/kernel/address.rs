@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::Kernel;
+use crate::host::ip_of;
 
 impl Kernel {
     /// Returns the address of a host, if the world has it.
@@ -10,7 +11,7 @@ impl Kernel {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         let named = self.shared.fleet().names.iter().position(|it| *it == name);
         let local = (name == "localhost").then_some(Ipv4Addr::LOCALHOST.into());
-        let address = named.map(of_machine).or(local).or(name.parse().ok());
+        let address = named.map(ip_of).or(local).or(name.parse().ok());
         if address.is_none() {
             self.explain(format!(
                 "the world has no host {name:?}: add it by `World::outside`, or use no proxy"
@@ -24,17 +25,13 @@ impl Kernel {
         if address.is_loopback() || address.is_unspecified() {
             return Some(self.place.machine);
         }
-        (0..self.shared.fleet().names.len()).find(|it| of_machine(*it) == address)
+        (0..self.shared.fleet().names.len()).find(|it| ip_of(*it) == address)
     }
-}
-
-pub(super) fn of_machine(machine: usize) -> IpAddr {
-    Ipv4Addr::new(10, 0, 0, machine as u8).into()
 }
 
 /// Returns the network's names for a port: that of a listener for all machines, and that of one on loopback.
 pub(super) fn listeners(machine: usize, port: u16) -> [String; 2] {
-    [format!("{}:{port}", of_machine(machine)), format!("loopback of {machine}:{port}")]
+    [format!("{}:{port}", ip_of(machine)), format!("loopback of {machine}:{port}")]
 }
 
 /// Returns an address as a socket of IPv6 shows it.

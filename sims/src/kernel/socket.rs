@@ -14,6 +14,7 @@ use tokio::task::AbortHandle;
 
 use super::relay::Relay;
 use super::{Kernel, Open, address, error};
+use crate::host::ip_of;
 use crate::network::{Port, SimStream};
 
 /// The buffer of each direction of a pair, whatever the real machine's default is.
@@ -163,8 +164,7 @@ impl Kernel {
     /// Returns the local and the remote address of a connection with a machine.
     fn ends(&self, machine: usize, local_port: u16, peer_port: u16) -> (SocketAddr, SocketAddr) {
         let own = self.place.machine;
-        let ip =
-            |it| if machine == own { Ipv4Addr::LOCALHOST.into() } else { address::of_machine(it) };
+        let ip = |it| if machine == own { Ipv4Addr::LOCALHOST.into() } else { ip_of(it) };
         (SocketAddr::new(ip(own), local_port), SocketAddr::new(ip(machine), peer_port))
     }
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Caller, Kernel, Wait};
+use super::{Caller, Kernel, TICK, Wait};
+use crate::own_sql::is_own_write;
+use crate::process_fault::Point;
 use crate::store::Access;
 
 /// A statement that begins.
@@ -34,6 +36,13 @@ impl Caller {
     pub(crate) fn runs(&self, statement: &Statement<'_>) -> bool {
         let Kernel { shared, place, .. } = &*self.kernel;
         shared.store().databases.are_used = true;
+        // A process that stood still in a transaction would keep the file's only lock from all others.
+        if statement.transaction.is_none()
+            && is_own_write(statement.sql)
+            && shared.turns().scheduler.reaches(Point::BeforeWrite, place.machine, &[])
+        {
+            self.sleep(TICK);
+        }
         if !self.meets_faults() || !statement.can_fail() {
             return true;
         }

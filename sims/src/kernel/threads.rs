@@ -178,7 +178,7 @@ impl Caller {
         futex: usize,
         really_wait: impl Fn() -> bool,
     ) -> bool {
-        if self.kernel.threads.lock().own_futexes.contains(&futex) {
+        if self.kernel.is_alone || self.kernel.threads.lock().own_futexes.contains(&futex) {
             return false;
         }
         // The runtime's thread seldom waits for one of its own, and a mistake there would pause the process.

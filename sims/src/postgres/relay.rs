@@ -128,24 +128,27 @@ impl Connection<'_> {
     /// Passes the program's bytes to the backend.
     async fn request(&self, first: Vec<u8>, stream: &mut ReadHalf<SimStream>) -> io::Result<End> {
         let mut chunk = vec![0; CHUNK_BYTES];
-        let mut first = Some(first);
-        loop {
-            let count = match first {
-                Some(_) => 0,
-                None => match stream.read(&mut chunk).await {
-                    Ok(count @ 1..) => count,
-                    Ok(0) | Err(_) => return Ok(End::Closed),
-                },
-            };
-            self.report(|it| it.of_request(&chunk[..count]));
-            if !self.pass_faults().await {
-                return Ok(End::Reset);
+        let mut bytes = &first[..];
+        while self.pass_faults().await {
+            with_backends(self.host, |it| it.send(self.id, bytes))?;
+            let Ok(count @ 1..) = stream.read(&mut chunk).await else { return Ok(End::Closed) };
+            bytes = &chunk[..count];
+            self.report(|it| it.of_request(bytes));
+            let writes = std::mem::take(&mut self.statements.lock().writes);
+            if writes && !self.pass_point().await {
+                break;
             }
-            let first = first.take();
-            with_backends(self.host, |it| {
-                it.send(self.id, first.as_deref().unwrap_or(&chunk[..count]))
-            })?;
         }
+        Ok(End::Reset)
+    }
+
+    /// Lets an interruption strike the program as if its write had not left yet. Returns `false` if its process has ended.
+    async fn pass_point(&self) -> bool {
+        let shared = self.host.shared();
+        let Some(pause) = shared.turns().scheduler.reaches_write(self.client) else { return true };
+        let process = shared.network().life_of(self.client);
+        sleep(pause + Duration::from_millis(1)).await;
+        shared.network().life_of(self.client) == process
     }
 
     /// Passes the backend's bytes to the program.
@@ -228,13 +231,16 @@ impl Connection<'_> {
             .note(format_args!("m{client} store: connection {number} is reset: {what}"));
     }
 
-    /// Adds lines to the report, if the run has one.
+    /// Adds lines to the report, and names a statement that does not follow the seed.
     fn report(&self, lines: impl FnOnce(&mut Statements) -> Vec<String>) {
-        let mut turns = self.host.shared().turns();
-        if turns.history.has_texts {
-            for line in lines(&mut self.statements.lock()) {
-                turns.statement(self.client, &format!("#{} {line}", self.id.0));
-            }
+        let mut statements = self.statements.lock();
+        for line in lines(&mut statements) {
+            self.host.shared().turns().statement(self.client, &format!("#{} {line}", self.id.0));
+        }
+        if let Some(name) = statements.unrepeatable.take() {
+            let why = format!("PostgreSQL's {name} depends on real time, so a run may not repeat");
+            self.host.note(&why);
+            self.host.shared().turns().history.refused.get_or_insert(why);
         }
     }
 }

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::protocol::{Message, Messages, STATE, TEXT};
-
-/// The marks of the statements by which Umbel keeps its tables and checks its connections. They would fill a report.
-const OF_UMBEL: [&str; 4] = ["umbel_", "current_setting(", "set_config(", "pg_catalog."];
+use crate::own_sql::{is_own, is_own_write};
 
 /// The statements of one connection.
 #[derive(Default)]
@@ -16,6 +14,10 @@ pub(super) struct Statements {
     prepared: BTreeMap<String, (String, Vec<u32>)>,
     /// True if the last statement was shown. Its error, and the end of its transaction, are then shown too.
     is_shown: bool,
+    /// True if the program has just sent a statement of its own that writes.
+    pub(super) writes: bool,
+    /// The name of a statement or a view that the program has just used, if it depends on real time.
+    pub(super) unrepeatable: Option<String>,
 }
 
 impl Statements {
@@ -52,12 +54,26 @@ impl Statements {
         };
         let is_end = ["COMMIT", "ROLLBACK"].iter().any(|it| sql.eq_ignore_ascii_case(it));
         if !is_end {
-            self.is_shown = !OF_UMBEL.iter().any(|it| sql.contains(it));
+            // Umbel's statements would fill a report.
+            self.is_shown = is_own(&sql);
+        }
+        self.writes |= is_own_write(&sql);
+        if self.is_shown && self.unrepeatable.is_none() {
+            self.unrepeatable = unrepeatable(&sql);
         }
         let values =
             if values.is_empty() { String::new() } else { format!(" with {}", values.join(", ")) };
         self.is_shown.then(|| sql + &values)
     }
+}
+
+/// Returns the name in a text of SQL that involves the server's background processes, which the world does not control.
+fn unrepeatable(sql: &str) -> Option<String> {
+    if sql.split(';').any(|it| it.trim().eq_ignore_ascii_case("CHECKPOINT")) {
+        return Some("CHECKPOINT".into());
+    }
+    let mut words = sql.split(|it: char| !it.is_alphanumeric() && it != '_').map(str::to_lowercase);
+    words.find(|it| it.starts_with("pg_stat_") || it.starts_with("pg_statio_"))
 }
 
 /// Returns the text of a value. The common types are known by their numbers in the catalog.

@@ -38,6 +38,8 @@ pub(crate) struct History {
     /// The faults that have struck, with their times.
     pub(crate) faults: Vec<(Duration, String)>,
     pub(crate) faults_end: Duration,
+    /// The time of the first answer on a socket that has followed a fault.
+    answer_after_fault: Option<Duration>,
 }
 
 /// One turn.
@@ -75,7 +77,7 @@ pub(crate) struct Coverage {
     pub(crate) known: BTreeSet<String>,
     pub(crate) ran: BTreeSet<String>,
     pub(crate) interrupted: BTreeSet<String>,
-    /// The number of runs in which no turn ran between the first fault and the end of all.
+    /// The number of runs in which no turn ran and no server answered between the first fault and the end of all.
     pub(crate) idle_runs: u64,
 }
 
@@ -122,6 +124,13 @@ impl History {
         turns.iter().filter_map(method).collect()
     }
 
+    /// Notes that a server answers a request.
+    pub(super) fn answers(&mut self, now: Duration) {
+        if !self.faults.is_empty() {
+            self.answer_after_fault.get_or_insert(now);
+        }
+    }
+
     /// Forgets which turns are durable, because the world does not see each of their commits.
     pub(crate) fn forget_commits(&mut self) {
         self.calls.iter_mut().for_each(|it| it.about.stored = None);
@@ -155,6 +164,8 @@ impl History {
         let is_met = |(at, _): &(Duration, String)| {
             self.calls.iter().any(|it| it.began < self.faults_end && it.lasts_until(*at))
         };
-        Coverage { idle_runs: u64::from(!self.faults.first().is_some_and(is_met)), ..coverage }
+        let has_work = self.faults.first().is_some_and(is_met)
+            || self.answer_after_fault.is_some_and(|it| it < self.faults_end);
+        Coverage { idle_runs: u64::from(!has_work), ..coverage }
     }
 }

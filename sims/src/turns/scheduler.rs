@@ -105,6 +105,17 @@ impl Scheduler {
         self.due.len() > before
     }
 
+    /// Notes that a write has reached its point. If that interrupts its process, returns the time for which it is paused.
+    pub(crate) fn reaches_write(&mut self, machine: usize) -> Option<Duration> {
+        let before = self.due.len();
+        self.reaches(Point::BeforeWrite, machine, &[]);
+        let pause_ms = |(.., by): &(_, _, Interruption)| match *by {
+            Interruption::Pause(ms) => ms,
+            _ => 0,
+        };
+        self.due[before..].iter().map(pause_ms).max().map(Duration::from_millis)
+    }
+
     /// Returns an interruption that names a method, and has not reached its point.
     pub(crate) fn unmet(&self) -> Option<&ProcessFault> {
         self.faults.iter().find(|it| matches!(it, ProcessFault::Interrupt { method: Some(_), .. }))

@@ -50,7 +50,12 @@ impl World {
         let mut plan = Plan::from(self.faults.plan(&mut chance, nodes, self.lasts));
         if self.explores && self.draws_faults() && nodes > 0 {
             let chance = Chance::of(self.seed, &[u64::MAX - 3]);
-            plan = theme::explore(chance, plan, nodes, self.lasts.as_millis() as u64);
+            let (span_ms, has_faults) = (self.lasts.as_millis() as u64, !plan.0.is_empty());
+            plan = theme::explore(chance, plan, nodes, span_ms);
+            if has_faults && (self.has_postgres || self.processes.is_some()) {
+                plan =
+                    theme::interrupt_writes(Chance::of(self.seed, &[u64::MAX - 11]), plan, span_ms);
+            }
         }
         if self.apps == nodes && !self.has_postgres && !self.files_have_faults() {
             plan.remove_store_faults();

@@ -48,7 +48,8 @@ impl World {
     pub(super) fn migrate(&self, into: &Migrated) -> (Outcome, Seen) {
         let (migrations, files) = (self.migrations.clone(), into.files());
         fs::create_dir(&files).expect("the directory for temporary files is writable");
-        let world = World::new(0).faults(Faults::none()).lasts(Duration::from_millis(100));
+        let world = World { is_alone: self.is_alone, ..World::new(0) };
+        let world = world.faults(Faults::none()).lasts(Duration::from_millis(100));
         let world = world.workload(move |host, _| {
             let all: Vec<_> = migrations.iter().map(|migrate| migrate(&host, &files)).collect();
             async move {

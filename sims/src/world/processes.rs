@@ -249,6 +249,7 @@ impl Processes {
         let ran = catch_unwind(AssertUnwindSafe(|| {
             let world =
                 World { plan, is_plan_drawn, keep_lines, tells_story, draws_trace, ..world(seed) };
+            let world = World { is_alone: has_no_other_threads(), ..world };
             match job {
                 Job::Run(migrated) => World { migrated, ..world }.take_here(take),
                 Job::Migrate(into) => world.migrate(&into),
@@ -261,6 +262,16 @@ impl Processes {
         // Unlike an exit, this drops what the test has built before the call.
         resume_unwind(Box::new(()))
     }
+}
+
+/// Returns whether this process has only the calling thread, and its first one. That one then waits for the test's end.
+fn has_no_other_threads() -> bool {
+    let (Ok(own), Ok(all)) = (fs::read_link("/proc/thread-self"), fs::read_dir("/proc/self/task"))
+    else {
+        return false;
+    };
+    let first = std::process::id().to_string();
+    all.flatten().all(|it| own.ends_with(it.file_name()) || it.file_name() == *first)
 }
 
 /// Waits for the end of a process. Kills one that does not take its request in time, or stays after its answer.

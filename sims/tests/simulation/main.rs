@@ -11,6 +11,8 @@ mod approvals;
 #[cfg(feature = "app")]
 mod apps;
 mod attention;
+#[cfg(feature = "app")]
+mod bugs;
 #[cfg(feature = "command")]
 mod busy;
 #[cfg(feature = "command")]
@@ -42,6 +44,8 @@ mod leavings;
 mod life_cycle;
 #[cfg(feature = "command")]
 mod lost_holders;
+#[cfg(feature = "app")]
+mod migrations;
 mod mutants;
 mod network;
 mod operations;
@@ -50,6 +54,8 @@ mod presence;
 mod programs;
 mod quorum;
 mod regressions;
+#[cfg(all(feature = "command", feature = "live"))]
+mod scenarios_on_postgres;
 #[cfg(feature = "app")]
 mod searching;
 mod servers;

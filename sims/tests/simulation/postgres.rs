@@ -142,6 +142,24 @@ fn notifications_copies_and_large_values_pass() {
 }
 
 #[test]
+fn a_statement_that_depends_on_real_time_is_named() {
+    if !has_postgres() {
+        return;
+    }
+    for (sql, name) in [
+        ("SELECT 1; checkpoint", "CHECKPOINT"),
+        ("SELECT FROM pg_stat_database WHERE false", "pg_stat_database"),
+    ] {
+        let world = calm(World::new(0)).postgres().keep_lines();
+        let outcome = world
+            .workload(move |_, _| async move { run(&mut connect().await?, sql).await })
+            .run_once();
+        let why = format!("PostgreSQL's {name} depends on real time");
+        assert!(outcome.lines.iter().any(|it| it.contains(&why)), "{outcome}");
+    }
+}
+
+#[test]
 fn the_locks_of_a_machine_that_vanishes_are_freed() {
     if !has_postgres() {
         return;

@@ -15,7 +15,7 @@ use umbel::app::AppBuilder;
 use umbel::database::{Migration, sqlx};
 use umbel::durable::Failure;
 use umbel::http::Problem;
-use umbel_sims::{Client, search, simulation, sometimes};
+use umbel_sims::{Client, Fault, Plan, search, simulation, sometimes};
 
 use crate::programs::{calm, finds, passes};
 
@@ -151,6 +151,19 @@ async fn the_client_sends_whole_requests_to_all_machines(client: Client) {
     }
     sometimes!(nodes.len() == 2, "both machines answer");
     assert_eq!(client.get("/a/b").await.status, 404);
+}
+
+#[simulation(apps(2, echo), seeds(1), plan(Plan::new().at(1_000, Fault::Pause { node: 0, ms: 9_000 })))]
+async fn the_client_avoids_a_machine_that_has_timed_out(client: Client) {
+    sleep(1_000 * MS).await;
+    let mut timeouts = 0;
+    while client.host().now() < 9_000 * MS {
+        let began = client.host().now();
+        client.request("PUT", "/1", "").json(&[1]).header("user", "ada").await;
+        timeouts += u32::from(client.host().now() - began > 5_000 * MS);
+        assert!(timeouts == 0 || client.host().now() < 10_000 * MS, "it has waited again");
+    }
+    assert_eq!(timeouts, 1);
 }
 
 /// Returns a shop that stores each sale by `sell`, and counts the rows of its two tables.

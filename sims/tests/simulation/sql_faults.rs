@@ -6,7 +6,9 @@ use tokio::time::sleep;
 use umbel::App;
 use umbel::database::{Database, sqlx};
 use umbel::durable::Failure;
-use umbel_sims::{AnyFault, Faults, Host, Plan, StoreFault, World};
+use umbel_sims::{
+    AnyFault, Faults, Host, Interruption, Plan, Point, ProcessFault, StoreFault, World,
+};
 
 use crate::programs::{calm, databases, fails, has_postgres, passes};
 
@@ -221,6 +223,42 @@ fn the_report_of_an_ignored_error_shows_the_statement() {
             report.lines().any(|it| it.trim().starts_with("5.0") && it.ends_with(INSERT));
         assert!(report.contains("a sale is lost") && is_shown, "{report}");
     }
+}
+
+/// Interrupts the first process before its second sale. Checks the sales at 3 s and at 7 s.
+fn sales_after_interruption(by: Interruption, expected: [i64; 2]) {
+    let program = |host: Host, _| async move {
+        sleep(1_000 * MS).await;
+        let database = open(&host).await?;
+        for _ in (0..2).filter(|_| host.life() == 1) {
+            sell(&database).await?;
+        }
+        Ok::<_, Failure>(())
+    };
+    let plan = Plan::new().at(0, ProcessFault::interrupt(Point::BeforeWrite, None, 1, by));
+    for database in databases() {
+        passes(|world| {
+            let world = database(world).seeds(2).plan(plan.clone()).system(program);
+            world.workload(move |host, _| async move {
+                let database = open(&host).await?;
+                for (ms, expected) in [3_000, 7_000].into_iter().zip(expected) {
+                    wait_until(&host, ms).await;
+                    assert_eq!(sales(&database).await?, expected, "at {ms} ms");
+                }
+                Ok::<_, Failure>(())
+            })
+        });
+    }
+}
+
+#[test]
+fn the_write_of_a_process_that_is_paused_before_it_takes_effect_after_the_pause() {
+    sales_after_interruption(Interruption::Pause(5_000), [1, 2]);
+}
+
+#[test]
+fn the_write_of_a_process_that_is_killed_before_it_has_no_effect() {
+    sales_after_interruption(Interruption::Kill(1), [1, 1]);
 }
 
 #[test]
