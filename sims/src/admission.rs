@@ -113,10 +113,10 @@ pub enum NotAdmitted {
         /// The number of the last machine that faults can affect.
         last: usize,
     },
-    /// A [`ProcessFault`] has a number that is too large, or names a method at a sync.
+    /// A [`ProcessFault`] has a number that is too large, or names a method at a sync or a write.
     #[error(
         "fault {number}, {fault:?}, cannot occur: the limits are 95 % for `Reorder`, otherwise 100 % and \
-         {LONGEST_MS_MAX} ms, its machine must exist, and a sync has no method"
+         {LONGEST_MS_MAX} ms, its machine must exist, and a sync has no method, nor has a write"
     )]
     #[non_exhaustive]
     Process {

@@ -75,8 +75,8 @@ pub fn check(build: impl Fn(World) -> World + Sync) {
 /// ```
 ///
 /// Each process runs the test from its beginning to this call, so the code before it must be quick and repeatable,
-/// and take no lock of a file. After its run, the process unwinds, and so drops what that code has built. Call it on the
-/// test's own thread. A run cannot change a variable of the test: use an [invariant](World::invariant) or
+/// and take no lock of a file. After its run, the process unwinds, and has 5 s to drop what that code has built.
+/// Call it on the test's own thread. A run cannot change a variable of the test: use an [invariant](World::invariant) or
 /// [`sometimes!`](crate::sometimes). The output of a run is shown after it, and only with `UMBEL_SEED`.
 ///
 /// # Panics

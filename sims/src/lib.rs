@@ -52,6 +52,16 @@
 //! Everything that is iterated is ordered. Counters of the process (tasks, threads, ractor's actors) are in no
 //! trace.
 
+#![cfg_attr(
+    not(all(
+        target_os = "linux",
+        target_env = "gnu",
+        target_pointer_width = "64",
+        not(target_feature = "crt-static")
+    )),
+    allow(dead_code, reason = "no world runs on this platform")
+)]
+
 mod admission;
 mod ambient;
 mod assertions;
@@ -90,7 +100,6 @@ mod network;
 mod network_fault;
 mod operation;
 mod outcome;
-#[cfg(target_os = "linux")]
 mod own_sql;
 mod plan;
 #[cfg_attr(

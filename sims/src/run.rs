@@ -242,6 +242,7 @@ impl<'a> Run<'a> {
             conditions,
             overdue: history.overdue.take(),
             refused: history.refused.take(),
+            unrepeatable: history.unrepeatable.take(),
             failed_start,
             starts_late,
             perfetto: self.world.draws_trace.then(|| history.to_chrome_trace(self.now).to_string()),

@@ -12,6 +12,8 @@ pub(crate) struct Seen {
     pub(crate) conditions: Conditions,
     /// The first call to the operating system that the world could not serve.
     pub(crate) refused: Option<String>,
+    /// The text about the first statement that depends on real time.
+    pub(crate) unrepeatable: Option<String>,
     /// The text about the last process that has ignored SIGTERM.
     pub(crate) overdue: Option<String>,
     /// The reason why a program last failed to start.

@@ -38,6 +38,7 @@ impl Summary {
         for (kind, text) in [
             ("a start that failed", seen.failed_start),
             ("a shutdown that did not end", seen.overdue),
+            ("a statement that does not follow the seed", seen.unrepeatable),
         ] {
             let Some(text) = text else { continue };
             let (count, least) = self.troubles.remove(kind).unwrap_or((0, text.clone()));

@@ -142,7 +142,7 @@ impl Connection<'_> {
         Ok(End::Reset)
     }
 
-    /// Lets an interruption strike the program as if its write had not left yet. Returns `false` if its process has ended.
+    /// Lets an interruption strike the program before its write reaches the server. Returns `false` if its process has ended.
     async fn pass_point(&self) -> bool {
         let shared = self.host.shared();
         let Some(pause) = shared.turns().scheduler.reaches_write(self.client) else { return true };
@@ -239,8 +239,7 @@ impl Connection<'_> {
         }
         if let Some(name) = statements.unrepeatable.take() {
             let why = format!("PostgreSQL's {name} depends on real time, so a run may not repeat");
-            self.host.note(&why);
-            self.host.shared().turns().history.refused.get_or_insert(why);
+            self.host.shared().turns().history.unrepeatable.get_or_insert(why);
         }
     }
 }

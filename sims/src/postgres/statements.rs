@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::protocol::{Message, Messages, STATE, TEXT};
-use crate::own_sql::{is_own, is_own_write};
+use crate::own_sql::{is_own, is_own_write, words};
 
 /// The statements of one connection.
 #[derive(Default)]
@@ -72,8 +72,9 @@ fn unrepeatable(sql: &str) -> Option<String> {
     if sql.split(';').any(|it| it.trim().eq_ignore_ascii_case("CHECKPOINT")) {
         return Some("CHECKPOINT".into());
     }
-    let mut words = sql.split(|it: char| !it.is_alphanumeric() && it != '_').map(str::to_lowercase);
-    words.find(|it| it.starts_with("pg_stat_") || it.starts_with("pg_statio_"))
+    words(sql)
+        .map(str::to_lowercase)
+        .find(|it| it.starts_with("pg_stat_") || it.starts_with("pg_statio_"))
 }
 
 /// Returns the text of a value. The common types are known by their numbers in the catalog.

@@ -33,6 +33,8 @@ pub(crate) struct History {
     pub(super) causes_of_repeats: Vec<Duration>,
     /// The first call to the operating system that the world could not serve.
     pub(crate) refused: Option<String>,
+    /// The text about the first statement that depends on real time.
+    pub(crate) unrepeatable: Option<String>,
     /// The text about the last process that has ignored SIGTERM.
     pub(crate) overdue: Option<String>,
     /// The faults that have struck, with their times.

@@ -38,8 +38,9 @@ impl Migrated {
 }
 
 impl World {
+    /// Returns whether this seed begins on the copy. Seed 0 does not, so that the check of determinism covers the migrations.
     pub(super) fn begins_migrated(&self) -> bool {
-        !self.migrations.is_empty() && self.seed % EMPTY_ONE_IN != EMPTY_ONE_IN - 1
+        !self.migrations.is_empty() && !self.seed.is_multiple_of(EMPTY_ONE_IN)
     }
 
     /// Runs the migrations in a world without faults, and leaves its databases in the folder.

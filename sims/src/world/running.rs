@@ -1,5 +1,6 @@
 //! The ways to run a world.
 
+use std::cell::Cell;
 use std::sync::mpsc::channel;
 
 use super::{Migrated, World};
@@ -67,11 +68,18 @@ impl World {
     /// Panics in the same cases as [`World::run`].
     #[must_use]
     pub fn run_twice(&self) -> Outcome {
-        twice::twice(self.keep_lines, |taking| {
+        let unrepeatable = Cell::new(None);
+        let mut outcome = twice::twice(self.keep_lines, |taking| {
             let mut world = self.clone();
             world.keep_lines = taking.keep_lines;
-            world.take(taking.take).0
-        })
+            let (outcome, seen) = world.take(taking.take);
+            unrepeatable.set(seen.unrepeatable);
+            outcome
+        });
+        if let Some(why) = unrepeatable.take().filter(|_| outcome.has_parted()) {
+            outcome.violations[0].what += &format!("\n  {why}");
+        }
+        outcome
     }
 
     /// Returns the outcome of a run that is not possible.

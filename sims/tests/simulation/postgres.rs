@@ -142,21 +142,21 @@ fn notifications_copies_and_large_values_pass() {
 }
 
 #[test]
-fn a_statement_that_depends_on_real_time_is_named() {
+fn a_statement_that_depends_on_real_time_is_named_by_the_summary_or_the_report() {
     if !has_postgres() {
         return;
     }
-    for (sql, name) in [
-        ("SELECT 1; checkpoint", "CHECKPOINT"),
-        ("SELECT FROM pg_stat_database WHERE false", "pg_stat_database"),
-    ] {
-        let world = calm(World::new(0)).postgres().keep_lines();
-        let outcome = world
-            .workload(move |_, _| async move { run(&mut connect().await?, sql).await })
-            .run_once();
-        let why = format!("PostgreSQL's {name} depends on real time");
-        assert!(outcome.lines.iter().any(|it| it.contains(&why)), "{outcome}");
-    }
+    let world = |world: World, sql: &'static str| {
+        let client = move |_, _| async move { run(&mut connect().await?, sql).await };
+        calm(world).postgres().workload(client)
+    };
+    let summary = passes(|it| world(it, "SELECT FROM pg_stat_database WHERE false"));
+    assert!(summary.contains("pg_stat_database depends on real time"), "{summary}");
+    // The number of the checkpointer's process differs in each run.
+    let sql = "CHECKPOINT; SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
+    let report = fails(|it| world(it, sql).settles_within(Duration::from_secs(3_600)));
+    assert!(report.contains("same-every-time"), "{report}");
+    assert!(report.contains("CHECKPOINT depends on real time"), "{report}");
 }
 
 #[test]

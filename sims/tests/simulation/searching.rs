@@ -110,9 +110,9 @@ fn each_process_drops_what_its_test_has_built() {
 fn a_process_whose_test_cannot_unwind_is_ended() {
     let (stop, stopped) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
-        scope.spawn(move || stopped.recv());
+        scope.spawn(move || stopped.recv_timeout(Duration::from_secs(120)));
         search(|world| calm(world).seeds(1));
-        stop.send(()).unwrap();
+        stop.send(()).expect("the search has not waited for this thread in its processes");
     });
 }
 
