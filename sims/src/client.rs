@@ -19,6 +19,7 @@ use self::exchange::exchange;
 pub use self::response::Response;
 use crate::chance::Chance;
 use crate::host::Host;
+use crate::turns::one_line;
 
 /// The purpose of the random numbers of a client's pauses.
 const PAUSES: u64 = u64::MAX - 10;
@@ -67,6 +68,8 @@ struct Balancer {
 ///
 /// An answer is a whole response within 5 s, with a status below 500 that is neither 408 nor 429. An endless
 /// response is none, so follow a feed with an HTTP client of your own.
+///
+/// A status 500 fails a run that has an upgrade and no fault. Otherwise the test's summary counts it.
 #[must_use = "a request is sent when it is awaited"]
 #[derive(Debug)]
 pub struct Request {
@@ -137,13 +140,26 @@ impl Client {
         }
     }
 
+    /// Returns the machines that may get a request.
+    ///
+    /// # Panics
+    /// Panics if they run several applications.
+    fn machines(&self) -> Vec<usize> {
+        let fleet = self.host.shared().fleet();
+        let names = &fleet.apps;
+        assert!(
+            names.len() < 2,
+            "a client calls one application, and the world has {names:?}: fake the others by `World::outside`"
+        );
+        fleet.in_service.range(..fleet.clients_from).copied().collect()
+    }
+
     /// Draws the machine of an attempt, and the time for which the client waits.
     fn draw_attempt(&self) -> (usize, Duration) {
+        let mut machines = self.machines();
         let Balancer { chance, avoided } = &mut *self.balancer.lock();
         let now = self.host.now();
         avoided.retain(|_, until| now < *until);
-        let fleet = self.host.shared().fleet();
-        let mut machines: Vec<_> = fleet.in_service.range(..fleet.clients_from).copied().collect();
         if machines.iter().any(|it| !avoided.contains_key(it)) {
             machines.retain(|it| !avoided.contains_key(it));
         }
@@ -211,6 +227,18 @@ impl Request {
         };
         response.ok()
     }
+
+    /// Notes a status 500, which a repetition would hide.
+    ///
+    /// # Panics
+    /// Panics if only an upgrade can have caused it.
+    fn judge_error(&self, response: &Response) {
+        let Self { client: Client { host, .. }, method, path, .. } = self;
+        let what = format!("{method} {path} got the status 500: {}", one_line(&response.text));
+        let is_calm = host.shared().plan().is_calm_upgrade();
+        assert!(!is_calm, "during an upgrade without any fault, {what}");
+        host.shared().turns().history.server_error.get_or_insert(what);
+    }
 }
 
 impl IntoFuture for Request {
@@ -221,14 +249,12 @@ impl IntoFuture for Request {
         Box::pin(async move {
             self.client.pause().await;
             loop {
-                match self
-                    .attempt()
-                    .await
-                    .filter(|it| it.status < 500 && ![408, 429].contains(&it.status))
-                {
+                match self.attempt().await {
+                    Some(response) if response.status == 500 => self.judge_error(&response),
+                    Some(Response { status: 408 | 429 | 501.., .. }) | None => {}
                     Some(answer) => return answer,
-                    None => sleep(RETRY_AFTER).await,
                 }
+                sleep(RETRY_AFTER).await;
             }
         })
     }

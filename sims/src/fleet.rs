@@ -40,6 +40,9 @@ pub(crate) struct Fleet {
     pub(crate) signals: BTreeMap<usize, watch::Sender<bool>>,
     /// The time by which all wall clocks are about to be moved.
     pub(crate) skipped: Duration,
+    /// The names of the applications that have started.
+    #[cfg(feature = "app")]
+    pub(crate) apps: BTreeSet<String>,
     /// True under `search`.
     #[cfg_attr(not(feature = "app"), expect(dead_code, reason = "only an application differs"))]
     pub(crate) is_searched: bool,

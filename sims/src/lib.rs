@@ -190,5 +190,5 @@ pub mod __private {
     pub use crate::mutant::Mutant;
     pub use crate::record::Recorded;
     pub use crate::scenarios::actors::Recorder;
-    pub use crate::world::Processes;
+    pub use crate::world::{Processes, on_postgres};
 }

@@ -9,7 +9,7 @@ use crate::decisions::Decisions;
 use crate::fault::Planned;
 use crate::plan::Plan;
 use crate::trace::Trace;
-use crate::turns::{CALL, HTTP, LOG, SQL, SUSPECT};
+use crate::turns::{CALL, FAILS, HTTP, LOG, SQL, SUSPECT};
 use crate::twice::SAME_EVERY_TIME;
 
 /// A violation of an invariant.
@@ -102,7 +102,9 @@ impl Outcome {
             .filter(|line| {
                 let kind =
                     line.split_whitespace().nth(2).filter(|it| [CALL, HTTP, LOG, SQL].contains(it));
-                let told = told.entry((machine(line), kind)).or_default();
+                // Later statements must not displace those that have failed.
+                let has_failed = line.split_whitespace().nth(3) == Some(FAILS);
+                let told = told.entry((machine(line), kind, has_failed)).or_default();
                 *told += 1;
                 *told <= if kind == Some(LOG) { LAST_LINES / 2 } else { LAST_LINES }
             })

@@ -1,7 +1,8 @@
 //! The statements of a program, as opposed to those of Umbel. A wrong answer here affects only reports and the choice of faults.
 
 /// The marks of the statements by which Umbel keeps its tables and checks its connections.
-const OF_UMBEL: [&str; 4] = ["umbel_", "current_setting(", "set_config(", "pg_catalog."];
+const OF_UMBEL: [&str; 5] =
+    ["umbel_", "SHOW transaction_read_only", "current_setting(", "set_config(", "pg_catalog."];
 
 /// The first words of the statements that change rows.
 const WRITES: [&str; 5] = ["insert", "update", "delete", "merge", "replace"];

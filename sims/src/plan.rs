@@ -75,6 +75,13 @@ impl Plan {
         self.0.iter().map(|entry| (entry.at_ms, &entry.fault))
     }
 
+    /// Returns whether the plan has an upgrade, and no fault but operations.
+    #[cfg(feature = "app")]
+    pub(crate) fn is_calm_upgrade(&self) -> bool {
+        self.faults().any(|(_, it)| matches!(it, AnyFault::Operation(Operation::Upgrade { .. })))
+            && self.faults().all(|(_, it)| matches!(it, AnyFault::Operation(_)))
+    }
+
     pub(crate) fn remove_store_faults(&mut self) {
         self.0.retain(|it| !matches!(it.fault, AnyFault::Store(_)));
     }

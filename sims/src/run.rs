@@ -112,6 +112,7 @@ impl<'a> Run<'a> {
             Machine::new(number, seed(number), shared.clone(), program, has_kernel)
         };
         let machines: Vec<_> = programs.into_iter().enumerate().map(machine).collect();
+        machines.iter().for_each(|it| it.clock().jump(-(world.earlier_by.as_millis() as i64)));
         let mut judge = Judge::new(&world.checks, world.limits);
         if world.checks_network {
             judge.check_network();
@@ -243,6 +244,7 @@ impl<'a> Run<'a> {
             overdue: history.overdue.take(),
             refused: history.refused.take(),
             unrepeatable: history.unrepeatable.take(),
+            server_error: history.server_error.take(),
             failed_start,
             starts_late,
             perfetto: self.world.draws_trace.then(|| history.to_chrome_trace(self.now).to_string()),

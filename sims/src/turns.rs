@@ -16,7 +16,9 @@ use umbel_actors::__private::simulation::{About, Called, Simulator, Tables};
 
 pub(crate) use self::history::{Coverage, History};
 pub(crate) use self::scheduler::Scheduler;
-pub(crate) use self::story::{CALL, HTTP, LOG, SQL, SUSPECT};
+#[cfg(feature = "app")]
+pub(crate) use self::story::one_line;
+pub(crate) use self::story::{CALL, FAILS, HTTP, LOG, SQL, SUSPECT};
 use crate::process_fault::Point;
 use crate::shared::Shared;
 use crate::store::SqlProbe;

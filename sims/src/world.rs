@@ -20,6 +20,7 @@ use umbel_actors::System;
 use umbel_cluster::Node;
 
 use self::migrated::{Migrate, Migrated};
+pub use self::postgres::on_postgres;
 pub(crate) use self::processes::Call;
 pub use self::processes::Processes;
 use crate::fault::Faults;
@@ -98,6 +99,8 @@ pub struct World {
     pub(crate) processes: Option<Arc<Processes>>,
     /// True if the real process has no thread that could hold a lock beside those of this run.
     pub(crate) is_alone: bool,
+    /// The time by which all wall clocks are behind.
+    pub(crate) earlier_by: Duration,
     /// True under [`check`](crate::check()) and `search`.
     pub(crate) is_checked: bool,
     pub(crate) is_strict: bool,
@@ -151,6 +154,7 @@ impl World {
             draws_trace: false,
             processes: None,
             is_alone: false,
+            earlier_by: Duration::ZERO,
             is_checked: false,
             is_strict: false,
             skips_destructors: false,

@@ -66,7 +66,9 @@ pub use register::Register;
 pub use stored::{Delivery, Publish, StoredEvent};
 
 /// Items for Umbel's other crates.
+#[cfg(feature = "ownership")]
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::node::{migrate_if_possible, simulate};
     pub use crate::settings::SimulatedDatabase;
 }

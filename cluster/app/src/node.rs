@@ -62,29 +62,28 @@ impl AppBuilder {
     /// Places the application on a simulated machine. All machines share `folder`, with a file of SQLite.
     #[doc(hidden)]
     pub fn simulated(self, node: NodeBuilder, folder: &Path) -> Self {
-        self.simulated_with(node, folder, SimulatedDatabase::Sqlite)
+        simulate(self, node, folder, SimulatedDatabase::Sqlite)
     }
+}
 
-    /// Places the application on a simulated machine. All machines share `folder` and the database.
-    #[doc(hidden)]
-    pub fn simulated_with(
-        mut self,
-        node: NodeBuilder,
-        folder: &Path,
-        database: SimulatedDatabase,
-    ) -> Self {
-        self.place = Place::Simulated { folder: folder.to_owned(), database };
-        self.node.simulated = Some(node);
-        self
-    }
+/// Places an application on a simulated machine. All machines share `folder` and the database.
+pub fn simulate(
+    mut app: AppBuilder,
+    node: NodeBuilder,
+    folder: &Path,
+    database: SimulatedDatabase,
+) -> AppBuilder {
+    app.place = Place::Simulated { folder: folder.to_owned(), database };
+    app.node.simulated = Some(node);
+    app
+}
 
-    /// Runs the migrations for a simulation, which does not know whether this build has a database.
-    #[doc(hidden)]
-    pub async fn migrate_if_possible(self) -> Result<(), AppError> {
-        #[cfg(feature = "database")]
-        self.migrate().await?;
-        Ok(())
-    }
+/// Runs the migrations for a simulation, which does not know whether this build has a database.
+#[cfg_attr(not(feature = "database"), expect(unused_variables, reason = "there is no database"))]
+pub async fn migrate_if_possible(app: AppBuilder) -> Result<(), AppError> {
+    #[cfg(feature = "database")]
+    app.migrate().await?;
+    Ok(())
 }
 
 /// The program's part in the configuration of its node.

@@ -48,6 +48,10 @@ pub(crate) enum Place {
 
 /// The database that a world gives to an application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    not(feature = "ownership"),
+    allow(dead_code, unreachable_pub, reason = "a simulation needs nodes")
+)]
 #[non_exhaustive]
 pub enum SimulatedDatabase {
     /// A file in the shared folder, whatever the settings say.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::assertions::Conditions;
-use crate::seen::Seen;
+use crate::seen::{RowsSeen, Seen};
 use crate::turns::Coverage;
 
 const NO_STORE: &str = "the world has seen no database for that: use `Host::store`, `World::postgres`, or a file \
@@ -17,6 +17,7 @@ pub(super) struct Summary {
     /// The best values of all seeds, which are described in [`Seen`].
     has_states: Option<bool>,
     has_store_faults: Option<bool>,
+    rows: BTreeMap<String, RowsSeen>,
     coverage: Coverage,
     refused: Option<String>,
     conditions: Conditions,
@@ -30,6 +31,9 @@ impl Summary {
         self.late_starts += u64::from(seen.starts_late);
         self.has_states = self.has_states.max(seen.has_states);
         self.has_store_faults = self.has_store_faults.max(seen.has_store_faults);
+        for (name, rows) in seen.rows {
+            self.rows.entry(name).or_default().add(rows);
+        }
         self.coverage.add(seen.coverage);
         self.refused = self.refused.take().into_iter().chain(seen.refused).min();
         for (name, has_held) in seen.conditions {
@@ -38,6 +42,7 @@ impl Summary {
         for (kind, text) in [
             ("a start that failed", seen.failed_start),
             ("a shutdown that did not end", seen.overdue),
+            ("a status 500", seen.server_error),
             ("a statement that does not follow the seed", seen.unrepeatable),
         ] {
             let Some(text) = text else { continue };
@@ -59,13 +64,26 @@ impl Summary {
                 return Err(format!("FAIL: the test {demand}, but {NO_STORE}"));
             }
         }
+        let types = |has: fn(&RowsSeen) -> bool| {
+            self.rows.iter().filter(move |it| has(it.1)).map(|it| it.0.as_str())
+        };
+        if let Some(name) = types(|it| it.has_unreadable && !it.has_states).next() {
+            return Err(format!(
+                "FAIL: the test reads `Snapshot::durable`, but {name} can decode none of the states of its kind"
+            ));
+        }
         let Coverage { known, ran, interrupted, idle_runs } = &self.coverage;
         let conditions = |has_held| {
             self.conditions.iter().filter(move |it| *it.1 == has_held).map(|it| it.0.as_str())
         };
-        let lists: [(_, Vec<_>); 4] = [
+        let lists: [(_, Vec<_>); 6] = [
             ("FAIL: these conditions of `sometimes!` never held", conditions(false).collect()),
             ("conditions that held", conditions(true).collect()),
+            ("types that could not decode some states", types(|it| it.has_unreadable).collect()),
+            (
+                "types whose snapshots were always empty",
+                types(|it| !it.has_states && !it.has_mail).collect(),
+            ),
             ("methods that never ran", known.difference(ran).map(String::as_str).collect()),
             (
                 "methods that no fault interrupted",

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::{Caller, Kernel, TICK, Wait};
-use crate::own_sql::is_own_write;
+use crate::own_sql::{is_own, is_own_write};
 use crate::process_fault::Point;
 use crate::store::Access;
+use crate::turns::FAILS;
 
 /// A statement that begins.
 pub(crate) struct Statement<'a> {
@@ -36,9 +37,13 @@ impl Caller {
     pub(crate) fn runs(&self, statement: &Statement<'_>) -> bool {
         let Kernel { shared, place, .. } = &*self.kernel;
         shared.store().databases.are_used = true;
+        let is_own_write = is_own_write(statement.sql);
+        if is_own_write {
+            shared.turns().statement(place.machine, statement.sql);
+        }
         // A process that stood still in a transaction would keep the file's only lock from all others.
         if statement.transaction.is_none()
-            && is_own_write(statement.sql)
+            && is_own_write
             && shared.turns().scheduler.reaches(Point::BeforeWrite, place.machine, &[])
         {
             self.sleep(TICK);
@@ -55,7 +60,9 @@ impl Caller {
         self.wait_during_faults(refusal.delay().unwrap_or_default());
         let why = refusal.error();
         shared.network().note(format_args!("m{} store: a statement: {why}", place.machine));
-        shared.turns().statement(place.machine, &format!("fails: {}", statement.sql));
+        if is_own(statement.sql) {
+            shared.turns().statement(place.machine, &format!("{FAILS} {}", statement.sql));
+        }
         false
     }
 

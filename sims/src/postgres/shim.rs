@@ -335,3 +335,13 @@ unsafe extern "C" fn random_bytes(bytes: *mut u8, count: c_int) -> c_int {
     PROCESS.with(|it| (0..count as usize).for_each(|at| unsafe { bytes.add(at).write(it.draw()) }));
     1
 }
+
+/// The extension `uuid-ossp` gets its random ids from this function of libuuid.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn uuid_generate_random(id: *mut [u8; 16]) {
+    let mut bytes = PROCESS.with(|it| [(); 16].map(|()| it.draw()));
+    // The version and the variant.
+    (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
+    // SAFETY: the caller's buffer has this length.
+    unsafe { id.write(bytes) };
+}

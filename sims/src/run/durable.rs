@@ -63,6 +63,9 @@ impl Run<'_> {
             || databases.commits() > 0
             || databases.are_used && !self.plan.faults().all(|(_, it)| needs_commit(it));
         seen.has_states = store.is_read.then(|| store.is_called() || databases.have_store());
+        if !store.is_called() {
+            seen.rows = store.rows_seen.iter().map(|(name, it)| (name.to_string(), *it)).collect();
+        }
         seen.has_store_faults = self.world.asks_store_faults().then_some(can_strike);
     }
 

@@ -22,6 +22,7 @@ use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::host::Host;
 use crate::mutant::Mutant;
+use crate::network::Place;
 use crate::operation::Operation;
 use crate::plan::{AnyFault, Plan};
 use crate::process_fault::{Interruption, ProcessFault};
@@ -192,7 +193,8 @@ async fn work(host: &Host, node: &Node, story: Story) {
 /// Calls an actor until the faults have ended. Each node but the victim times a pure one from a call to the next answer.
 async fn call<A: Durable<Message = ()>>(host: &Host, actors: &Actors<A>, key: &str, story: Story) {
     let is_timed = A::PURE && host.number() != story.victim;
-    let _caller = is_timed.then(|| host.oracle::<Effects>().lock().callers.clone());
+    let place = Place { machine: host.number(), life: host.life() };
+    host.oracle::<Effects>().lock().callers.extend(is_timed.then_some(place));
     let mut failed_since = None;
     while !host.faults_are_over() || failed_since.is_some() {
         let began = host.now();
@@ -213,12 +215,18 @@ async fn call<A: Durable<Message = ()>>(host: &Host, actors: &Actors<A>, key: &s
         }
         sleep(Duration::from_millis(200)).await;
     }
+    let effects = host.oracle::<Effects>();
+    let callers = &mut effects.lock().callers;
+    if let Some(own) = callers.iter().position(|it| is_timed && *it == place) {
+        callers.swap_remove(own);
+    }
 }
 
 /// Lets the run last until each timed caller has its last answer.
 async fn last_answers(host: Host) -> Result<(), Failure> {
-    while !host.faults_are_over() || Arc::strong_count(&host.oracle::<Effects>().lock().callers) > 1
-    {
+    // A killed process may run no destructor.
+    let runs = |place: &Place| host.shared().network().runs(*place);
+    while !host.faults_are_over() || host.oracle::<Effects>().lock().callers.iter().any(runs) {
         sleep(Duration::from_millis(200)).await;
     }
     Ok(())

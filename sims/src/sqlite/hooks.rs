@@ -86,5 +86,6 @@ unsafe extern "C" fn has_committed(
         // SAFETY: the arguments are those of the hook, with which SQLite's own makes the same call.
         unsafe { ffi::sqlite3_wal_checkpoint(connection, database) };
     }
-    if is_answered { ffi::SQLITE_OK } else { ffi::SQLITE_IOERR }
+    // A single statement would report any other code as `SQLITE_ERROR`, which means that it had no effect.
+    if is_answered { ffi::SQLITE_OK } else { ffi::SQLITE_IOERR_NOMEM }
 }

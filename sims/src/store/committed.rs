@@ -1,5 +1,6 @@
 //! The rows of a kind, as an invariant sees them.
 
+use std::any::type_name;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use umbel_durable::Durable;
 use umbel_durable::store::{Listing, NEVER, State, Tables, Waiting};
 
 use super::Server;
+use crate::seen::RowsSeen;
 
 /// The committed states and the stored mail of the durable actors `A`, at one instant.
 /// [`Snapshot::durable`](crate::Snapshot::durable) returns them.
@@ -59,6 +61,11 @@ impl Server {
                 None => all.unreadable.push(key.to_string()),
             }
         }
+        self.rows_seen.entry(type_name::<A>()).or_default().add(RowsSeen {
+            has_states: !all.states.is_empty(),
+            has_unreadable: !all.unreadable.is_empty(),
+            has_mail: !all.mail.is_empty(),
+        });
         all
     }
 }

@@ -14,6 +14,7 @@ use crate::chance::Chance;
 use crate::mutant::Mutant;
 use crate::network::{Network, Place};
 use crate::plan::{AnyFault, Plan};
+use crate::seen::RowsSeen;
 use crate::store_fault::StoreFault;
 
 /// The purpose of the random numbers of the store.
@@ -42,6 +43,8 @@ pub(crate) struct Server {
     pub(crate) databases: Databases,
     /// True if an invariant has asked for durable states.
     pub(crate) is_read: bool,
+    /// The results of those reads, by the name of their type.
+    pub(crate) rows_seen: BTreeMap<&'static str, RowsSeen>,
     /// The machines that have ever claimed a shard of each kind.
     pub(crate) claimants: BTreeMap<String, BTreeSet<usize>>,
     /// The calls and answers in transit, by the time of their arrival and then in order.
@@ -101,6 +104,7 @@ impl Server {
             data: Data::new(mutant),
             databases: Databases::default(),
             is_read: false,
+            rows_seen: BTreeMap::new(),
             claimants,
             transit,
             sent,

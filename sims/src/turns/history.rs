@@ -23,7 +23,7 @@ pub(crate) struct History {
     /// The errors of callers, each with the number of the next turn and with its method.
     pub(super) failures: Vec<((usize, &'static str), Event)>,
     pub(super) logs: Vec<Event>,
-    /// The statements of PostgreSQL with their errors, and those of SQLite that a fault has struck.
+    /// The statements of PostgreSQL with their errors, and those of SQLite that write or fail.
     pub(super) statements: Vec<Event>,
     /// The requests and answers on sockets.
     pub(super) http: Vec<Event>,
@@ -35,6 +35,8 @@ pub(crate) struct History {
     pub(crate) refused: Option<String>,
     /// The text about the first statement that depends on real time.
     pub(crate) unrepeatable: Option<String>,
+    /// The first request of a client that has got the status 500, and was repeated.
+    pub(crate) server_error: Option<String>,
     /// The text about the last process that has ignored SIGTERM.
     pub(crate) overdue: Option<String>,
     /// The faults that have struck, with their times.

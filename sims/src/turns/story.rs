@@ -20,6 +20,9 @@ pub(crate) const HTTP: &str = "http:";
 /// The same in a line about a statement.
 pub(crate) const SQL: &str = "sql:";
 
+/// The next word in a line about a statement that a fault has struck.
+pub(crate) const FAILS: &str = "fails:";
+
 /// The beginning of a line that a report prints first.
 pub(crate) const SUSPECT: &str = "! ";
 
@@ -37,7 +40,7 @@ const RETRIES_MAX: usize = 16;
 const TEXT_CHARS_MAX: usize = 2_000;
 
 /// Shortens a text, and escapes its control characters.
-pub(super) fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     let mut shown = String::new();
     for (at, letter) in text.chars().enumerate() {
         match letter {

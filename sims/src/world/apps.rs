@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use umbel_app::__private::SimulatedDatabase;
+use umbel_app::__private::{SimulatedDatabase, migrate_if_possible, simulate};
 use umbel_app::{App, AppBuilder, AppError};
 use umbel_cluster::Node;
 
@@ -31,7 +31,7 @@ impl World {
         let app = Arc::new(app);
         let migrated = app.clone();
         self.migrations.push(Arc::new(move |host, folder| {
-            let migrating = host.place_app(migrated(), folder).migrate_if_possible();
+            let migrating = migrate_if_possible(host.place_app(migrated(), folder));
             migrating.map(|done| done.map_err(|why| why.to_string())).boxed()
         }));
         self.apps += count;
@@ -51,6 +51,8 @@ impl World {
 
     /// Sets the new version of the application, as [`World::upgrade_to`] does for other programs.
     ///
+    /// Under `search`, one seed in four has no other fault. A [`Client`]'s request must then get no status 500.
+    ///
     /// # Panics
     /// Panics if there is no machine without a new version.
     pub fn upgrade_apps_to(self, app: impl Fn() -> AppBuilder + Send + Sync + 'static) -> Self {
@@ -69,7 +71,9 @@ impl Host {
     /// Returns the error of [`AppBuilder::start`]. Under `search`, that fails if `database.url` names PostgreSQL and
     /// the world has none.
     pub async fn app(&self, app: AppBuilder) -> Result<App, AppError> {
-        self.place_app(app, &self.shared_directory()).start().await
+        let app = self.place_app(app, &self.shared_directory()).start().await?;
+        self.shared().fleet().apps.insert(app.name().to_owned());
+        Ok(app)
     }
 
     fn place_app(&self, app: AppBuilder, folder: &Path) -> AppBuilder {
@@ -79,7 +83,7 @@ impl Host {
             (false, true) => SimulatedDatabase::SqliteUnlessPostgres,
             (false, false) => SimulatedDatabase::Sqlite,
         };
-        app.simulated_with(self.node(), folder, database)
+        simulate(app, self.node(), folder, database)
     }
 }
 

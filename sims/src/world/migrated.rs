@@ -17,6 +17,9 @@ use crate::twice::Take;
 /// One seed in so many begins on an empty database, so that faults strike the migrations too.
 const EMPTY_ONE_IN: u64 = 8;
 
+/// The time between the migrations and the runs. A row must not be newer than the clock of any machine in a run.
+const BEFORE_RUNS: Duration = Duration::from_secs(60);
+
 /// The migrations of an application. It gets the folder for its file of SQLite.
 pub(super) type Migrate =
     Arc<dyn Fn(&Host, &Path) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
@@ -49,7 +52,7 @@ impl World {
     pub(super) fn migrate(&self, into: &Migrated) -> (Outcome, Seen) {
         let (migrations, files) = (self.migrations.clone(), into.files());
         fs::create_dir(&files).expect("the directory for temporary files is writable");
-        let world = World { is_alone: self.is_alone, ..World::new(0) };
+        let world = World { is_alone: self.is_alone, earlier_by: BEFORE_RUNS, ..World::new(0) };
         let world = world.faults(Faults::none()).lasts(Duration::from_millis(100));
         let world = world.workload(move |host, _| {
             let all: Vec<_> = migrations.iter().map(|migrate| migrate(&host, &files)).collect();

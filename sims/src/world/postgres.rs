@@ -47,13 +47,12 @@ impl World {
         self.has_postgres = true;
         self
     }
+}
 
-    /// Moves the world of a scenario from the simulated store to PostgreSQL, which needs sockets and cannot be restored.
-    #[doc(hidden)]
-    pub fn on_postgres(self) -> Self {
-        let mut plan = self.all_planned();
-        plan.0.retain(|it| !matches!(it.fault, AnyFault::Store(StoreFault::Restored { .. })));
-        // Each request to the server takes two steps.
-        Self { is_strict: false, step: Duration::from_millis(1), ..self.plan(plan).postgres() }
-    }
+/// Moves the world of a scenario from the simulated store to PostgreSQL, which needs sockets and cannot be restored.
+pub fn on_postgres(world: World) -> World {
+    let mut plan = world.all_planned();
+    plan.0.retain(|it| !matches!(it.fault, AnyFault::Store(StoreFault::Restored { .. })));
+    // Each request to the server takes two steps.
+    World { is_strict: false, step: Duration::from_millis(1), ..world.plan(plan).postgres() }
 }

@@ -1,5 +1,7 @@
 //! The database on which an application begins.
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::extract::State;
 use axum::routing::post;
@@ -9,7 +11,9 @@ use umbel::database::{Migration, sqlx};
 use umbel::http::Problem;
 use umbel_sims::{Client, World, search, sometimes};
 
-use crate::programs::{calm, databases, finds, passes};
+use crate::programs::{calm, databases, finds, has_postgres, passes};
+
+const VISITS: Migration = Migration::new(1, "visits", "CREATE TABLE visit (id INTEGER)");
 
 /// Returns an application that counts its visits in a table.
 fn guestbook() -> AppBuilder {
@@ -18,9 +22,7 @@ fn guestbook() -> AppBuilder {
         let visits = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM visit");
         Ok::<_, Problem>(visits.fetch_one(app.database().pool()).await?.to_string())
     };
-    App::builder("guestbook")
-        .migrations(&[Migration::new(1, "visits", "CREATE TABLE visit (id INTEGER)")])
-        .routes(Router::new().route("/", post(visit)))
+    App::builder("guestbook").migrations(&[VISITS]).routes(Router::new().route("/", post(visit)))
 }
 
 /// Returns whether the table is there before any application has started.
@@ -69,4 +71,53 @@ fn a_search_does_not_put_sqlite_in_the_place_of_a_configured_postgres() {
     let report = finds(world);
     assert!(report.contains("add it by `World::postgres`"), "{report}");
     passes(world);
+}
+
+#[test]
+fn a_row_of_a_migration_is_older_than_each_run() {
+    const TABLE: &str = "CREATE TABLE price AS SELECT now() AS since";
+    let prices = || {
+        let is_valid = |app: State<App>| async move {
+            let query = sqlx::query_scalar::<_, bool>("SELECT since <= now() FROM price");
+            Ok::<_, Problem>(query.fetch_one(app.database().pool()).await?.to_string())
+        };
+        App::builder("prices")
+            .migrations(&[Migration::new(1, "prices", TABLE)])
+            .routes(Router::new().route("/", post(is_valid)))
+    };
+    if has_postgres() {
+        search(|world| {
+            let world = calm(world).seeds(3).postgres().apps(1, prices);
+            world
+                .client(|client| async move { assert_eq!(client.post("/", "").await.text, "true") })
+        });
+    }
+}
+
+/// Upgrades the guestbook to a version with one more migration, which works with the table before and after that.
+fn upgrade(world: World, migration: &'static str) -> World {
+    let next = move || {
+        let migrations = [VISITS, Migration::new(2, "change", migration)];
+        App::builder("guestbook")
+            .migrations(&migrations)
+            .routes(Router::new().route("/", post("1")))
+    };
+    let world =
+        world.seeds(2).lasts(Duration::from_secs(3)).apps(2, guestbook).upgrade_apps_to(next);
+    world.client(|client| async move {
+        while !client.host().faults_are_over() {
+            client.post("/", "").await;
+        }
+    })
+}
+
+#[test]
+fn a_migration_that_breaks_the_old_version_fails_an_upgrade_although_the_client_repeats() {
+    let report = finds(|world| upgrade(world, "ALTER TABLE visit RENAME TO entry"));
+    assert!(report.contains("without any fault, POST / got the status 500"), "{report}");
+}
+
+#[test]
+fn a_migration_that_only_adds_passes_an_upgrade() {
+    search(|world| upgrade(world, "CREATE TABLE entry (id INTEGER)"));
 }

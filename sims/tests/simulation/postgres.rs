@@ -69,6 +69,18 @@ fn random_values_and_process_ids_repeat_but_differ_within_a_run() {
 }
 
 #[test]
+fn the_random_ids_of_the_extension_uuid_ossp_repeat() {
+    repeats(|_| async {
+        let mut connection = connect().await?;
+        run(&mut connection, r#"CREATE EXTENSION "uuid-ossp""#).await?;
+        let ids = sqlx::query_as("SELECT uuid_generate_v4()::text, uuid_generate_v4()::text");
+        let (one, other): (String, String) = ids.fetch_one(&mut connection).await?;
+        assert!(one != other && one.as_bytes()[14] == b'4', "{one} {other}");
+        Ok(())
+    });
+}
+
+#[test]
 fn a_deadlock_ends_one_transaction_after_a_second() {
     repeats(|host| async move {
         let (mut a, mut b) = (connect().await?, connect().await?);

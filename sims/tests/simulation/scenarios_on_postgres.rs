@@ -1,5 +1,6 @@
 //! The scenarios that have a store, on a real PostgreSQL. `UMBEL_SEED` runs one seed, and `UMBEL_SEEDS` sets their number.
 
+use umbel_sims::__private::on_postgres;
 use umbel_sims::Scenario;
 
 use crate::programs::has_postgres;
@@ -13,7 +14,7 @@ fn holds(name: &str, seeds: u64) {
     let all = 0..number("UMBEL_SEEDS").unwrap_or(umbel_testkit::size(1, seeds));
     for seed in number("UMBEL_SEED").map_or(all, |seed| seed..seed + 1) {
         let scenario = Scenario::named(name).unwrap().exploring(seed / 12 % 2 == 1);
-        let outcome = scenario.world(seed).unwrap().on_postgres().run();
+        let outcome = on_postgres(scenario.world(seed).unwrap()).run();
         assert!(outcome.ok, "{outcome}");
     }
 }

@@ -1,8 +1,8 @@
 //! Tests whose runs have processes of their own, and the client of an application.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::extract::{Path, State};
@@ -15,9 +15,9 @@ use umbel::app::AppBuilder;
 use umbel::database::{Migration, sqlx};
 use umbel::durable::Failure;
 use umbel::http::Problem;
-use umbel_sims::{Client, Fault, Plan, search, simulation, sometimes};
+use umbel_sims::{Client, Fault, Plan, World, search, simulation, sometimes};
 
-use crate::programs::{calm, finds, passes};
+use crate::programs::{calm, fails, finds, passes};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -164,6 +164,34 @@ async fn the_client_avoids_a_machine_that_has_timed_out(client: Client) {
         assert!(timeouts == 0 || client.host().now() < 10_000 * MS, "it has waited again");
     }
     assert_eq!(timeouts, 1);
+}
+
+#[test]
+fn a_client_of_two_applications_fails() {
+    let app = |name| move || App::builder(name).routes(Router::new().route("/", get(name)));
+    let report = fails(|world| {
+        calm(world).apps(1, app("shop")).apps(1, app("mail")).client(|client| async move {
+            sleep(2_000 * MS).await;
+            client.get("/").await;
+        })
+    });
+    assert!(report.contains("a client calls one application"), "{report}");
+}
+
+#[test]
+fn the_summary_counts_a_status_500_that_a_repetition_hides() {
+    let app = || {
+        let has_failed = Arc::new(AtomicBool::new(false));
+        let flaky = move || async move {
+            let is_first = !has_failed.swap(true, Ordering::Relaxed);
+            if is_first { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::OK }
+        };
+        App::builder("flaky").routes(Router::new().route("/", get(flaky)))
+    };
+    let summary = passes(|world| {
+        calm(world).apps(1, app).client(|client| async move { _ = client.get("/").await })
+    });
+    assert!(summary.contains("seeds with a status 500: 2, such as: GET /"), "{summary}");
 }
 
 /// Returns a shop that stores each sale by `sell`, and counts the rows of its two tables.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel::App;
-use umbel::database::{Database, sqlx};
+use umbel::database::{Database, OperationError, sqlx};
 use umbel::durable::Failure;
 use umbel_sims::{
     AnyFault, Faults, Host, Interruption, Plan, Point, ProcessFault, StoreFault, World,
@@ -173,6 +173,23 @@ fn a_commit_whose_answer_is_lost_is_stored() {
             Ok(())
         });
     }
+}
+
+#[test]
+fn a_single_statement_whose_answer_is_lost_has_an_unknown_outcome() {
+    during(StoreFault::LosesAnswers { ms: FAULT_MS }, |host, database| async move {
+        wait_until(&host, FAULT_MS).await;
+        let mut unknown = 0;
+        for _ in 0..20 {
+            match database.run(async |it| sqlx::query(INSERT).execute(it).await).await {
+                Ok(_) => {}
+                Err(OperationError::Unknown(_)) => unknown += 1,
+                Err(why) => return Err(why.into()),
+            }
+        }
+        assert!(unknown > 0);
+        Ok(())
+    });
 }
 
 #[test]

@@ -91,6 +91,43 @@ fn an_invariant_sees_each_commit() {
     });
 }
 
+/// Another version of the kind `Account`, and a kind that no program has.
+mod other {
+    #[derive(Default, serde::Serialize, serde::Deserialize)]
+    pub(super) struct Account {
+        cents: String,
+    }
+
+    #[umbel::actor(durable)]
+    impl Account {
+        pub fn cents(&self) -> String {
+            self.cents.clone()
+        }
+    }
+
+    #[derive(Default, serde::Serialize, serde::Deserialize)]
+    pub(super) struct Loan;
+
+    #[umbel::actor(durable)]
+    impl Loan {
+        pub fn repay(&self) {}
+    }
+}
+
+#[test]
+fn a_type_that_decodes_no_state_fails_the_test_and_one_without_rows_is_named() {
+    let report = fails(|world| {
+        let world = bank(world, save).plan(Plan::new());
+        world.invariant("none", |it| expect(it.durable::<other::Account>().states.len(), 0))
+    });
+    assert!(report.contains("other::Account can decode none of the states"), "{report}");
+    let summary = passes(|world| {
+        let world = bank(world, save).plan(Plan::new());
+        world.invariant("none", |it| expect(it.durable::<other::Loan>().states.len(), 0))
+    });
+    assert!(summary.contains("always empty: simulation::sql_states::other::Loan"), "{summary}");
+}
+
 #[test]
 fn a_snapshot_has_the_reminders() {
     passes_on_each(|world| {

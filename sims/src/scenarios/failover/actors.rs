@@ -1,7 +1,6 @@
 //! A kind that the database alone protects, and one with effects outside it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -9,6 +8,7 @@ use tokio::time::sleep;
 use umbel_durable::{Durable, Failure, Turn};
 
 use crate::host::Host;
+use crate::network::Place;
 use crate::snapshot::Snapshot;
 
 /// The holders that an actor may have in a row: the first, the next, each once more after a late claim, and one for balance.
@@ -34,8 +34,8 @@ pub(super) struct Effects {
     pub(super) longest_gap: Duration,
     /// The longest wait for the answer of a tally.
     pub(super) longest_call: Duration,
-    /// Each caller whose waits count holds a clone.
-    pub(super) callers: Arc<()>,
+    /// The process of each caller whose waits count, until it has its last answer.
+    pub(super) callers: Vec<Place>,
 }
 
 impl Durable for Tally {
