@@ -21,6 +21,9 @@ use crate::chance::Chance;
 use crate::host::Host;
 use crate::turns::one_line;
 
+/// The invariant that an upgrade alone causes no status 500.
+pub(crate) const UPGRADE_SERVES: &str = "upgrade-serves";
+
 /// The purpose of the random numbers of a client's pauses.
 const PAUSES: u64 = u64::MAX - 10;
 
@@ -69,7 +72,7 @@ struct Balancer {
 /// An answer is a whole response within 5 s, with a status below 500 that is neither 408 nor 429. An endless
 /// response is none, so follow a feed with an HTTP client of your own.
 ///
-/// A status 500 fails a run that has an upgrade and no fault. Otherwise the test's summary counts it.
+/// A status 500 fails a run that has begun an upgrade, and has no fault. Otherwise the test's summary counts it.
 #[must_use = "a request is sent when it is awaited"]
 #[derive(Debug)]
 pub struct Request {
@@ -229,14 +232,14 @@ impl Request {
     }
 
     /// Notes a status 500, which a repetition would hide.
-    ///
-    /// # Panics
-    /// Panics if only an upgrade can have caused it.
     fn judge_error(&self, response: &Response) {
         let Self { client: Client { host, .. }, method, path, .. } = self;
         let what = format!("{method} {path} got the status 500: {}", one_line(&response.text));
-        let is_calm = host.shared().plan().is_calm_upgrade();
-        assert!(!is_calm, "during an upgrade without any fault, {what}");
+        let plan = host.shared().plan().clone();
+        if plan.has_only_operations() && plan.first_upgrade().is_some_and(|at| at <= host.now()) {
+            let what = format!("during an upgrade without any fault, {what}");
+            host.shared().fleet().harmed(UPGRADE_SERVES, what);
+        }
         host.shared().turns().history.server_error.get_or_insert(what);
     }
 }

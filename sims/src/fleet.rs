@@ -40,7 +40,7 @@ pub(crate) struct Fleet {
     pub(crate) signals: BTreeMap<usize, watch::Sender<bool>>,
     /// The time by which all wall clocks are about to be moved.
     pub(crate) skipped: Duration,
-    /// The names of the applications that have started.
+    /// The names of the applications that a client may call.
     #[cfg(feature = "app")]
     pub(crate) apps: BTreeSet<String>,
     /// True under `search`.

@@ -75,11 +75,17 @@ impl Plan {
         self.0.iter().map(|entry| (entry.at_ms, &entry.fault))
     }
 
-    /// Returns whether the plan has an upgrade, and no fault but operations.
+    /// Returns the time of the first upgrade of a machine.
     #[cfg(feature = "app")]
-    pub(crate) fn is_calm_upgrade(&self) -> bool {
-        self.faults().any(|(_, it)| matches!(it, AnyFault::Operation(Operation::Upgrade { .. })))
-            && self.faults().all(|(_, it)| matches!(it, AnyFault::Operation(_)))
+    pub(crate) fn first_upgrade(&self) -> Option<Duration> {
+        let is_upgrade =
+            |it: &&Entry| matches!(it.fault, AnyFault::Operation(Operation::Upgrade { .. }));
+        self.0.iter().filter(is_upgrade).map(Entry::at).min()
+    }
+
+    #[cfg(feature = "app")]
+    pub(crate) fn has_only_operations(&self) -> bool {
+        self.faults().all(|(_, it)| matches!(it, AnyFault::Operation(_)))
     }
 
     pub(crate) fn remove_store_faults(&mut self) {

@@ -10,7 +10,7 @@ use umbel_app::{App, AppBuilder, AppError};
 use umbel_cluster::Node;
 
 use super::World;
-use crate::client::Client;
+use crate::client::{Client, UPGRADE_SERVES};
 use crate::host::Host;
 
 impl World {
@@ -51,12 +51,15 @@ impl World {
 
     /// Sets the new version of the application, as [`World::upgrade_to`] does for other programs.
     ///
-    /// Under `search`, one seed in four has no other fault. A [`Client`]'s request must then get no status 500.
+    /// Under `search`, one seed in four draws no other fault. A [`Client`]'s request must then get no status 500.
     ///
     /// # Panics
     /// Panics if there is no machine without a new version.
     pub fn upgrade_apps_to(self, app: impl Fn() -> AppBuilder + Send + Sync + 'static) -> Self {
-        self.upgrade_to(move |host| start(host, app()))
+        let world = self.upgrade_to(move |host| start(host, app()));
+        world.invariant(UPGRADE_SERVES, |it| {
+            it.shared.map_or(Ok(()), |it| it.fleet().holds(UPGRADE_SERVES))
+        })
     }
 }
 
@@ -72,7 +75,12 @@ impl Host {
     /// the world has none.
     pub async fn app(&self, app: AppBuilder) -> Result<App, AppError> {
         let app = self.place_app(app, &self.shared_directory()).start().await?;
-        self.shared().fleet().apps.insert(app.name().to_owned());
+        // A new version may have another name.
+        let has_upgrade = self.shared().plan().first_upgrade().is_some();
+        let mut fleet = self.shared().fleet();
+        if !has_upgrade && self.number() < fleet.clients_from {
+            fleet.apps.insert(app.name().to_owned());
+        }
         Ok(app)
     }
 

@@ -44,13 +44,14 @@ impl World {
     }
 
     fn draw(&self) -> Plan {
+        if self.only_upgrades() {
+            return Plan(self.draw_upgrade());
+        }
         // Each kind has its own random numbers, so that a run with given faults equals the run in
         // which they were drawn.
         let (mut chance, nodes) = (Chance::of(self.seed, &[u64::MAX]), self.programs.len());
         let mut plan = Plan::from(self.faults.plan(&mut chance, nodes, self.lasts));
-        if self.only_upgrades() {
-            plan = Plan::new();
-        } else if self.explores && self.draws_faults() && nodes > 0 {
+        if self.explores && self.draws_faults() && nodes > 0 {
             let chance = Chance::of(self.seed, &[u64::MAX - 3]);
             let (span_ms, has_faults) = (self.lasts.as_millis() as u64, !plan.0.is_empty());
             plan = theme::explore(chance, plan, nodes, span_ms);
@@ -76,10 +77,12 @@ impl World {
         plan
     }
 
-    /// Returns whether this seed leaves out the default faults, which would excuse the errors that an upgrade causes.
+    /// Returns whether this seed draws no faults, which would excuse the errors that an upgrade causes.
     fn only_upgrades(&self) -> bool {
-        let is_default = self.processes.is_some() && self.draws_faults();
-        is_default && !self.upgrades.is_empty() && self.seed % 4 == 1
+        self.processes.is_some()
+            && self.draws_faults()
+            && !self.upgrades.is_empty()
+            && self.seed % 4 == 1
     }
 
     /// Lets the world of a scenario explore, even if it lists its faults.

@@ -114,7 +114,10 @@ fn upgrade(world: World, migration: &'static str) -> World {
 #[test]
 fn a_migration_that_breaks_the_old_version_fails_an_upgrade_although_the_client_repeats() {
     let report = finds(|world| upgrade(world, "ALTER TABLE visit RENAME TO entry"));
-    assert!(report.contains("without any fault, POST / got the status 500"), "{report}");
+    assert!(
+        report.contains("upgrade-serves") && report.contains("POST / got the status 500"),
+        "{report}"
+    );
 }
 
 #[test]

@@ -15,7 +15,7 @@ use umbel::app::AppBuilder;
 use umbel::database::{Migration, sqlx};
 use umbel::durable::Failure;
 use umbel::http::Problem;
-use umbel_sims::{Client, Fault, Plan, World, search, simulation, sometimes};
+use umbel_sims::{Client, Fault, Plan, search, simulation, sometimes};
 
 use crate::programs::{calm, fails, finds, passes};
 
