@@ -114,6 +114,8 @@ async fn random_reads_bring_the_starts_of_queues(site: &Site) {
             mail.attempts = dice.one_in(6).into();
         }
         assert!(matches!(store.commit(&commit).await, Ok(_) | Err(StoreError::Rejected(_))));
+        // `set_errors` skips rows that are locked.
+        site.until_unlocked().await;
         change_errors(store, kind, &mut dice).await;
 
         let paused = pauses.entry(kind).or_default();

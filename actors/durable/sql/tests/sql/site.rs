@@ -162,6 +162,15 @@ impl Site {
         self.until(blocked, sessions).await;
     }
 
+    /// Waits until no transaction locks rows. PostgreSQL reports an error before it rolls the transaction back.
+    pub(crate) async fn until_unlocked(&self) {
+        let writers = "SELECT count(*) FROM pg_stat_activity
+            WHERE datname = current_database() AND backend_xid IS NOT NULL";
+        if matches!(self.host, Host::Shared(..) | Host::Own(_)) {
+            self.until(writers, 0).await;
+        }
+    }
+
     /// Returns a dump of PostgreSQL that replaces the tables.
     pub(crate) async fn dump(&self) -> String {
         self.client("pg_dump", &["--clean", "--if-exists"], "").await.unwrap()
