@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The options of a [`Host`].
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct HostOptions {
     /// The layers to use. Default: the strongest that the host permits.

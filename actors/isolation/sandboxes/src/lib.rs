@@ -67,6 +67,7 @@ mod schedule;
 mod store;
 mod table;
 mod template;
+mod transfer;
 mod view;
 
 pub use audit::{AuditQuery, AuditRecord};
@@ -89,3 +90,10 @@ pub use schedule::Schedule;
 pub use template::{Resources, Template, Templates};
 pub use umbel_confine::{HostOptions, Isolation, IsolationLayers, StartError as IsolationError};
 pub use view::SandboxView;
+
+/// Items for the other crates of Umbel. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::sandboxes::{adopt_options, ended, has_state_directory};
+    pub use crate::transfer::{export, import};
+}

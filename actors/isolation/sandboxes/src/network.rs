@@ -52,6 +52,11 @@ impl Target {
         Some(Self { host: canonical(host)?, port: port.parse().ok().filter(|port| *port > 0)? })
     }
 
+    /// Returns the name that a sandbox has for the host, if that is an address.
+    fn alias(&self) -> String {
+        format!("ip-{}", self.host.replace(['.', ':'], "-"))
+    }
+
     /// Returns whether the host is a name, and not an address or the end of one.
     fn is_name(&self) -> bool {
         let last = self.host.rsplit('.').next().unwrap_or_default();
@@ -173,6 +178,12 @@ impl Policy {
         })
     }
 
+    /// Returns the allowed address of which a target is the alias, or else the target.
+    fn without_alias<'a>(&'a self, target: &'a Target) -> &'a Target {
+        let mut addresses = self.allow.iter().filter(|it| it.host.parse::<IpAddr>().is_ok());
+        addresses.find(|it| it.port == target.port && it.alias() == target.host).unwrap_or(target)
+    }
+
     /// Returns whether the target's name may be looked up.
     fn permits_name(&self, target: &Target) -> bool {
         (self.network == Network::Open
@@ -204,10 +215,7 @@ impl Policy {
             let index = self.allow.iter().take_while(|other| other.host != target.host).count();
             let own = IpAddr::V4(Ipv4Addr::new(127, 77, 0, index as u8 + 1));
             let (name, address) = match target.host.parse::<IpAddr>() {
-                Ok(ip) => (
-                    format!("ip-{}", target.host.replace(['.', ':'], "-")),
-                    if ip.is_ipv4() && ip.is_loopback() { ip } else { own },
-                ),
+                Ok(ip) => (target.alias(), if ip.is_ipv4() && ip.is_loopback() { ip } else { own }),
                 Err(_) if target.host == "localhost" => {
                     (target.host.clone(), Ipv4Addr::LOCALHOST.into())
                 }
@@ -276,6 +284,16 @@ mod tests {
             let error = Template::from_toml(&template).unwrap_err().to_string();
             assert!(error.contains("*.domain:port"), "{entry}: {error}");
         }
+    }
+
+    #[test]
+    fn the_name_of_an_allowed_address_leads_to_that_address_and_port_only() {
+        let template = Template::from_toml("network = 'restricted'\nallow = ['10.0.0.5:80']");
+        let policy = Policy::of(&template.unwrap()).unwrap();
+        let meant = |text| policy.without_alias(&Target::parse(text).unwrap()).to_string();
+        assert_eq!(meant("ip-10-0-0-5:80"), "10.0.0.5:80");
+        assert_eq!(meant("ip-10-0-0-5:22"), "ip-10-0-0-5:22");
+        assert_eq!(meant("ip-10-0-0-6:80"), "ip-10-0-0-6:80");
     }
 
     #[test]

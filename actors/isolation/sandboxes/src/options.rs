@@ -1,5 +1,6 @@
 //! The options of all sandboxes.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use umbel_actors::storage::Storage;
 use umbel_confine::HostOptions;
 
 use crate::error::require;
-use crate::{SandboxError, Schedule};
+use crate::{SandboxError, Schedule, Template};
 
 /// The options of [`Sandboxes`](crate::Sandboxes).
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub struct SandboxesOptions {
     /// The directory in which hibernated sandboxes and registered templates survive a restart.
     /// Only one application can use it at a time. Default: none, and nothing survives.
     pub state_directory: Option<PathBuf>,
+    /// The templates that the start [registers](crate::Templates::register), by their names. Default: none.
+    pub templates: BTreeMap<String, Template>,
     /// The directory with `boot`, `lib/modules` and `bin/busybox` for virtual machines. Default: `/`.
     pub vm_files: PathBuf,
     /// Whether virtual machines use KVM if the host has it. Otherwise they are emulated. Default: true.
@@ -41,6 +44,7 @@ impl Default for SandboxesOptions {
             tools: Tools::Required,
             audit: None,
             state_directory: None,
+            templates: BTreeMap::new(),
             vm_files: "/".into(),
             vm_uses_kvm: true,
         }

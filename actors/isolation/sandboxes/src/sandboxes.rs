@@ -67,8 +67,8 @@ impl Sandboxes {
     /// [state directory](SandboxesOptions::state_directory). [`Sandboxes::problems`] names the damaged ones.
     ///
     /// # Errors
-    /// Returns an error if the host lacks Landlock or seccomp, the audit log cannot be opened, or
-    /// the state directory is unusable or in use.
+    /// Returns an error if the host lacks Landlock or seccomp, the audit log cannot be opened, a template is
+    /// refused, or the state directory is unusable or in use.
     pub async fn start(system: &System, options: SandboxesOptions) -> Result<Self, SandboxError> {
         Self::starting(system, options).await
     }
@@ -131,7 +131,14 @@ impl Sandboxes {
             let for_pools = shared.clone();
             let pools = system.supervised("sandbox-pools", move || pool::Filler(for_pools.clone()));
             supervisor.start_child(pools).await.map_err(SandboxError::failed)?;
-            Ok(Self { shared, supervisor, by: "program".into() })
+            let sandboxes = Self { shared, supervisor, by: "program".into() };
+            for (name, template) in &sandboxes.shared.options.templates {
+                if let Err(why) = sandboxes.templates().register(name, template.clone()) {
+                    sandboxes.shutdown().await;
+                    return Err(why);
+                }
+            }
+            Ok(sandboxes)
         })
     }
 
@@ -274,6 +281,44 @@ impl Sandboxes {
     fn reference(&self, entry: &Entry) -> SandboxRef {
         SandboxRef { by: self.by.clone(), ..entry.sandbox.clone() }
     }
+}
+
+/// Returns whether hibernated sandboxes survive a restart.
+#[must_use]
+pub fn has_state_directory(sandboxes: &Sandboxes) -> bool {
+    sandboxes.shared.store.is_some()
+}
+
+/// Waits until the supervisor of the sandboxes has ended.
+pub async fn ended(sandboxes: &Sandboxes) {
+    sandboxes.supervisor.ended().await;
+}
+
+/// Registers the new templates of other options.
+///
+/// # Errors
+/// Returns [`SandboxError::Invalid`] if the options change a setting or a template, which needs a new start.
+pub fn adopt_options(sandboxes: &Sandboxes, new: &SandboxesOptions) -> Result<(), SandboxError> {
+    let old = &sandboxes.shared.options;
+    let changes = [
+        ("host", old.host != new.host),
+        ("sandboxes_max", old.sandboxes_max != new.sandboxes_max),
+        ("schedule", old.schedule != new.schedule),
+        ("tools", old.tools != new.tools),
+        ("audit", old.audit.is_some() != new.audit.is_some()),
+        ("state_directory", old.state_directory != new.state_directory),
+        ("vm_files", old.vm_files != new.vm_files),
+        ("vm_uses_kvm", old.vm_uses_kvm != new.vm_uses_kvm),
+    ];
+    if let Some((setting, _)) = changes.iter().find(|it| it.1) {
+        return Err(SandboxError::Invalid(format!("running sandboxes cannot change `{setting}`")));
+    }
+    for (name, template) in &new.templates {
+        if sandboxes.templates().get(name).as_ref() != Ok(template) {
+            sandboxes.templates().register(name, template.clone())?;
+        }
+    }
+    Ok(())
 }
 
 impl fmt::Debug for Sandboxes {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::fs::File;
-use tokio::io::{AsyncWriteExt, BufReader, BufWriter};
+use tokio::io::{AsyncRead, AsyncWriteExt, BufReader, BufWriter};
 use tokio::time::timeout;
 use umbel_confine::frame;
 
@@ -48,6 +48,20 @@ pub(crate) struct Image {
 impl Image {
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns whether the image has its files in an archive. A checkpoint may be all that it has.
+    pub(crate) fn has_files(&self) -> bool {
+        self.path.join(ARCHIVE).exists()
+    }
+
+    /// Returns the list of modes, which is mostly empty, and the archive.
+    pub(crate) async fn open_files(&self) -> Result<(Vec<u8>, File), SandboxError> {
+        let modes = match tokio::fs::read(self.path.join(MODES)).await {
+            Err(why) if why.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+            modes => modes?,
+        };
+        Ok((modes, File::open(self.path.join(ARCHIVE)).await?))
     }
 
     pub(super) fn check(&self) -> Result<(), SandboxError> {
@@ -240,15 +254,21 @@ impl Instance {
             let restored_bytes = || self.usage().memory_bytes;
             return progress::follow(restored_bytes, self.await_answer(Request::Ping)).await;
         }
-        progress::follow(|| self.progress(), self.unpack(image)).await?;
-        match tokio::fs::read(image.path().join(MODES)).await {
-            Err(why) if why.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            modes => self.ask(Request::Relock(modes?)).await,
-        }
+        let (modes, archive) = image.open_files().await?;
+        self.load_files(archive, modes).await
     }
 
-    async fn unpack(&self, image: &Image) -> Result<(), SandboxError> {
-        let archive = File::open(image.path().join(ARCHIVE)).await?;
+    /// Unpacks an archive, and gives its files their earlier modes.
+    pub(crate) async fn load_files(
+        &self,
+        archive: impl AsyncRead + Unpin,
+        modes: Vec<u8>,
+    ) -> Result<(), SandboxError> {
+        progress::follow(|| self.progress(), self.unpack(archive)).await?;
+        if modes.is_empty() { Ok(()) } else { self.ask(Request::Relock(modes)).await }
+    }
+
+    async fn unpack(&self, archive: impl AsyncRead + Unpin) -> Result<(), SandboxError> {
         let archive = Counted(BufReader::with_capacity(BUFFER_BYTES, archive), &self.progress);
         let mut output = Output { stdout: tokio::io::sink(), stderr: Vec::new(), room: usize::MAX };
         let flags = EXTRACT.split(' ').map(String::from);

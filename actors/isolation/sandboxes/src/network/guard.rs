@@ -93,6 +93,7 @@ impl Guard {
 
     /// Connects to a target, or returns `None` if the policy refuses it.
     async fn connect(&self, target: &Target) -> io::Result<Option<TcpStream>> {
+        let target = self.policy.without_alias(target);
         if !self.policy.permits_name(target) {
             return Ok(None);
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{self, AbortHandle, BoxFuture, abortable};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 
@@ -16,7 +17,7 @@ use super::lifecycle::{Decision, Goal, Lifecycle, Work};
 use super::work::Body;
 use super::{Answer, SandboxMessage};
 use crate::access::{Access, Call, Outcome};
-use crate::instance::{Instance, Plan};
+use crate::instance::{Image, Instance, Plan};
 use crate::link::{Request, STREAMS_MAX};
 use crate::{AuditRecord, Command, Done, Keep, SandboxError, State};
 
@@ -40,6 +41,8 @@ pub(crate) enum Event {
     /// The schedule may ask again for a state that it has not reached.
     Reschedule,
     Forget,
+    /// A request for the image, if the sandbox is hibernated.
+    Image(oneshot::Sender<Option<Arc<Image>>>),
 }
 
 /// A request that waits for a state.
@@ -238,6 +241,7 @@ impl Sandbox {
             }
             Event::Reschedule => self.scheduled = None,
             Event::Forget => context.stop(),
+            Event::Image(answer) => drop(answer.send(self.body.image().cloned())),
         }
     }
 

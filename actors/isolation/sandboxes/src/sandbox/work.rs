@@ -23,6 +23,10 @@ impl Body {
     pub(crate) fn instance(&self) -> Option<&Arc<Instance>> {
         if let Self::Live(instance) = self { Some(instance) } else { None }
     }
+
+    pub(crate) fn image(&self) -> Option<&Arc<Image>> {
+        if let Self::Stored(image) = self { Some(image) } else { None }
+    }
 }
 
 impl Work {
