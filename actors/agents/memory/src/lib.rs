@@ -12,14 +12,16 @@ mod pgvector;
 mod queue;
 mod schema;
 mod sessions;
+mod trail;
 mod vectors;
 
 pub use index::{IndexEntry, IndexQuery, Partition, VectorIndex};
 pub use memory::Memory;
 pub use sessions::DatabaseSessions;
 
-/// Items for the benchmarks. They may change in any release.
+/// Items for the benchmarks and the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::trail::{migrate_trails, trail_segments};
     pub use crate::vectors::{Vectors, quantize};
 }

@@ -18,6 +18,15 @@ pub(crate) const SESSIONS: &[Migration] = &[Migration::new(1, "sessions",
      CREATE INDEX agent_session_dated ON agent_session (dated_ms)",
 )];
 
+pub(crate) const TRAIL: &[Migration] = &[Migration::new(
+    1,
+    "trails",
+    "CREATE TABLE agent_trail (
+         trail TEXT NOT NULL, start BIGINT NOT NULL, bytes BIGINT NOT NULL, segment TEXT NOT NULL,
+         PRIMARY KEY (trail, start));
+     CREATE TABLE agent_trail_key (trail TEXT PRIMARY KEY, sealed TEXT NOT NULL)",
+)];
+
 pub(crate) const NOTES: &[Migration] = &[
     Migration::new(1, "notes",
         "CREATE TABLE agent_note (

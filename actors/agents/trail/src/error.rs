@@ -30,6 +30,17 @@ pub enum TrailError {
         /// The count of the checkpoint.
         record: u64,
     },
+    /// The node had another trail, whose folder is lost or was replaced.
+    #[error(
+        "this node's former trail with {records} records is missing; restore its folder, or accept the loss by removing {anchor:?} from the table agent_session"
+    )]
+    #[non_exhaustive]
+    Replaced {
+        /// Number of records that the former trail is known to have had.
+        records: u64,
+        /// The name of the anchor among the sessions.
+        anchor: String,
+    },
     /// The entry was not appended.
     #[error("the trail did not take the entry: {0}")]
     NotAppended(&'static str),
@@ -42,6 +53,11 @@ pub enum TrailError {
     /// The definition of a report is wrong.
     #[error("invalid report: {0}")]
     InvalidReport(String),
+}
+
+/// Returns [`TrailError::Replaced`].
+pub fn replaced(records: u64, anchor: &str) -> TrailError {
+    TrailError::Replaced { records, anchor: anchor.into() }
 }
 
 impl From<StorageError> for TrailError {

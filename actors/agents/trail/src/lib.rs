@@ -24,6 +24,7 @@ mod reader;
 mod record;
 mod report;
 mod segment;
+mod shared;
 mod trail;
 mod writer;
 
@@ -41,6 +42,10 @@ pub use trail::{Trail, TrailOptions, TrailStatus};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::digest;
+    pub use crate::error::replaced;
+    pub use crate::segment::SharedSegments;
+    pub use crate::shared::SharedTrail;
+    pub use crate::trail::open_shared;
     pub use crate::trail::task::{RESTART_AFTER, tree};
     pub mod files {
         pub use crate::files::*;

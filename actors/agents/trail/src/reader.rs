@@ -7,7 +7,7 @@ use serde::Serialize;
 use umbel_actors::storage::Storage;
 
 use crate::checkpoint::Chain;
-use crate::segment::{self, Batches};
+use crate::segment::{Batches, Segments};
 use crate::{Anchor, Checkpoint, Query, Record, TrailError};
 
 /// Maximum number of records that a search returns.
@@ -16,10 +16,10 @@ const FOUND_MAX: usize = 10_000;
 /// The action of the record by which the writer announces that it removes old segments.
 pub(crate) const PRUNE: &str = "prune";
 
-/// Read access to the folder `trail` of a storage. It changes nothing, and holds one segment in memory.
+/// Read access to a trail, usually in the folder `trail` of a storage. It changes nothing, and holds one segment in memory.
 #[derive(Clone)]
 pub struct Reader {
-    pub(crate) storage: Arc<dyn Storage>,
+    pub(crate) segments: Segments,
     pub(crate) origin: String,
     pub(crate) anchors: Vec<Arc<dyn Anchor>>,
 }
@@ -42,7 +42,7 @@ impl Reader {
     /// Creates a reader that trusts a public key: the text of `trail/key.pub`, from a safe copy.
     pub fn new(storage: Arc<dyn Storage>, public_key: &str) -> Self {
         let origin = public_key.trim_start_matches('\u{feff}').trim().to_owned();
-        Self { storage, origin, anchors: Vec::new() }
+        Self { segments: Segments::Folder(storage), origin, anchors: Vec::new() }
     }
 
     /// Adds an anchor that the trail must agree with.
@@ -91,11 +91,9 @@ impl Reader {
 
     /// Returns whether the chain passes through a checkpoint. One from a pruned segment cannot contradict it.
     pub(crate) async fn contains(&self, checkpoint: &Checkpoint) -> Result<bool, TrailError> {
-        let segments = segment::list(&*self.storage).await?;
-        let Some(count) = segments.into_iter().rfind(|it| *it <= checkpoint.count) else {
+        let Some((count, bytes)) = self.segments.at(checkpoint.count).await? else {
             return Ok(true);
         };
-        let bytes = segment::read(&*self.storage, count).await?;
         let mut batches = Batches::new(&bytes, count)?;
         while batches.chain.count < checkpoint.count && matches!(batches.advance(), Ok(Some(_))) {
             tokio::task::coop::consume_budget().await;
@@ -110,12 +108,14 @@ impl Reader {
         // The anchors come first, because a running writer moves them on.
         let mut unmet = self.anchored().await?;
         let anchored = unmet.iter().map(|it| it.count).max().unwrap_or(0);
-        let segments = segment::list(&*self.storage).await?;
-        let pruned =
-            *segments.first().ok_or(TrailError::Missing { from: 1, to: anchored.max(1) })?;
+        // A segment that begins later may follow records that this scan has not read.
+        let last = self.segments.last().await?;
+        let mut page = self.segments.page(0).await?.into_iter();
+        let pruned = page.as_slice().first().map(|it| it.0);
+        let (pruned, last) =
+            pruned.zip(last).ok_or(TrailError::Missing { from: 1, to: anchored.max(1) })?;
         let (mut end, mut unsigned_bytes, mut announced) = (None::<Chain>, 0, 0);
-        for count in segments {
-            let bytes = segment::read(&*self.storage, count).await?;
+        while let Some((count, bytes)) = page.next() {
             let mut batches = Batches::new(&bytes, count)?;
             match end {
                 Some(end) if end.count < count => {
@@ -136,7 +136,7 @@ impl Reader {
                     let record: Record =
                         serde_json::from_slice(line).map_err(|_| batches.damaged())?;
                     if record.entry.action == PRUNE {
-                        announced = record.entry.resource.parse().unwrap_or(announced);
+                        announced = record.entry.resource.parse().unwrap_or(0).max(announced);
                     }
                     visit(record);
                 }
@@ -144,6 +144,9 @@ impl Reader {
                 batch = batches.advance()?;
             }
             (end, unsigned_bytes) = (Some(batches.chain), batches.rest.len() as u64);
+            if page.len() == 0 && count < last {
+                page = self.segments.page(count + 1).await?.into_iter();
+            }
         }
         let records = end.map_or(0, |it| it.count);
         match unmet.first() {

@@ -95,3 +95,10 @@ impl Query {
             && within(self.between_ms, time_ms)
     }
 }
+
+impl Record {
+    /// Returns the record as a line of a segment.
+    pub(crate) fn line(&self) -> String {
+        serde_json::to_string(self).expect("a record is JSON") + "\n"
+    }
+}

@@ -13,13 +13,17 @@ use tokio::time::timeout;
 use umbel_actors::System;
 use umbel_actors::storage::Storage;
 
-use self::task::Task;
+use self::task::{AnyWriter, Task};
 use crate::reader::PRUNE;
-use crate::writer::{Writer, last_time_ms};
-use crate::{Anchor, Checkpoint, Entry, Reader, Record, TrailError, Verified, files, segment};
+use crate::segment::Segments;
+use crate::shared::{self, SharedTrail, SharedWriter};
+use crate::writer::Writer;
+use crate::{Anchor, Checkpoint, Entry, Reader, Record, TrailError, Verified, segment};
 
 const BATCH_MAX: usize = 512;
 const QUEUE_BYTES_MAX: usize = 16 << 20;
+/// Number of times that another writer of a shared trail may move an anchor first.
+const RACES_MAX: u8 = 3;
 const COMPARED_MAX: usize = 256;
 const ANCHOR_WITHIN: Duration = Duration::from_secs(10);
 
@@ -115,7 +119,9 @@ struct Shared {
 struct Queue {
     waiting: VecDeque<(String, Record)>,
     bytes: usize,
+    /// The number of the last entry, and of the last durable one. They do not count the records of other nodes.
     last: u64,
+    written: u64,
 }
 
 impl Trail {
@@ -148,12 +154,25 @@ impl Trail {
     ) -> Result<Self, TrailError> {
         let TrailOptions { anchors, segment_bytes, keep } = options;
         let (writer, reader) = Writer::open(storage, anchors, segment_bytes).await?;
-        let durable = writer.checkpoint.clone();
+        Ok(Self::start(system, AnyWriter::Folder(writer), reader, keep).await)
+    }
+
+    async fn start(
+        system: &System,
+        writer: AnyWriter,
+        reader: Reader,
+        keep: Option<Duration>,
+    ) -> Self {
+        let durable = writer.checkpoint().clone();
         let (handles, handle) = watch::channel(());
         let shared = Arc::new(Shared {
             system: system.clone(),
             reader: Mutex::new(reader),
-            queue: Mutex::new(Queue { last: durable.count, ..Queue::default() }),
+            queue: Mutex::new(Queue {
+                last: durable.count,
+                written: durable.count,
+                ..Queue::default()
+            }),
             compared: Mutex::new([(durable.clone(), true)].into()),
             filled: Notify::new(),
             urgent: Notify::new(),
@@ -172,10 +191,12 @@ impl Trail {
         });
         let trail = Self(shared, Some(handle));
         *trail.0.task.lock().await = Some(Task::spawn(&trail, writer));
-        Ok(trail)
+        trail
     }
 
     /// Queues an entry, and returns its number. The writer begins to store it within 10 ms.
+    ///
+    /// In a trail that the replicas of an application share, the records of other replicas can raise that number.
     ///
     /// # Errors
     /// Returns [`TrailError::NotAppended`] if 16 MiB are waiting for the disk.
@@ -183,7 +204,7 @@ impl Trail {
         let mut queue = self.0.queue.lock();
         let record =
             Record { number: queue.last + 1, time_ms: self.now().as_millis() as u64, entry };
-        let line = serde_json::to_string(&record).expect("a record is JSON") + "\n";
+        let line = record.line();
         if queue.bytes + line.len() > QUEUE_BYTES_MAX {
             return Err(TrailError::NotAppended("16 MiB are waiting for the disk"));
         }
@@ -202,10 +223,10 @@ impl Trail {
     pub async fn sync(&self) -> Result<(), TrailError> {
         let (last, mut status) = (self.0.queue.lock().last, self.0.status.subscribe());
         self.0.urgent.notify_one();
-        let status =
-            status.wait_for(|it| it.durable.count >= last || it.write_error.is_some()).await;
+        let is_written = || self.0.queue.lock().written >= last;
+        let status = status.wait_for(|it| is_written() || it.write_error.is_some()).await;
         let status = status.expect("the trail has the sender");
-        status.write_error.clone().filter(|_| status.durable.count < last).map_or(Ok(()), Err)
+        status.write_error.clone().filter(|_| !is_written()).map_or(Ok(()), Err)
     }
 
     /// Syncs, and passes the checkpoint to all anchors. The writer does so once a second by itself.
@@ -233,11 +254,28 @@ impl Trail {
         kept
     }
 
-    /// Moves an anchor on, but leaves it each checkpoint that contradicts the trail.
+    /// Moves an anchor on. Other writers of the trail may do so at the same time.
     async fn advance(&self, anchor: &dyn Anchor, to: &Checkpoint) -> Result<(), TrailError> {
+        let mut repetitions = if self.is_shared() { RACES_MAX } else { 0 };
+        loop {
+            match self.try_advance(anchor, to).await {
+                Err(_) if repetitions > 0 => repetitions -= 1,
+                result => return result,
+            }
+        }
+    }
+
+    fn is_shared(&self) -> bool {
+        matches!(self.0.reader.lock().segments, Segments::Shared(_))
+    }
+
+    /// Moves an anchor on, but leaves it each checkpoint that contradicts the trail.
+    async fn try_advance(&self, anchor: &dyn Anchor, to: &Checkpoint) -> Result<(), TrailError> {
         let (mut earlier, mut agreement) = (Vec::new(), Ok(()));
         for last in anchor.last(to.origin.clone()).await? {
-            if last.count > to.count {
+            if last.count > to.count && self.is_shared() && self.reader().contains(&last).await? {
+                return agreement;
+            } else if last.count > to.count {
                 agreement = Err(TrailError::Missing { from: to.count + 1, to: last.count });
             } else if self.contains(&last).await? {
                 earlier.push(last);
@@ -299,20 +337,43 @@ impl Trail {
     /// Returns [`TrailError::Unavailable`] if a segment cannot be read or removed, [`TrailError::Damaged`] if
     /// a full one has no record, and the errors of [`Self::append`] and [`Self::sync`].
     pub async fn prune(&self, keep: Duration) -> Result<(), TrailError> {
-        let (storage, oldest) = (self.reader().storage, self.now().saturating_sub(keep));
-        for pair in segment::list(&*storage).await?.windows(2) {
-            if Duration::from_millis(last_time_ms(&*storage, pair[0]).await?) > oldest {
-                break;
+        let (segments, oldest) = (self.reader().segments, self.now().saturating_sub(keep));
+        let Some(last) = segments.last().await? else { return Ok(()) };
+        loop {
+            let mut kept = None;
+            for (count, bytes) in segments.page(0).await?.iter().take_while(|it| it.0 < last) {
+                // A writer of the store could change a time, to have later records removed.
+                if self.is_shared() {
+                    shared::check(bytes, *count, &self.status().durable.origin)?;
+                }
+                let record = segment::last_record(bytes, *count)?;
+                if Duration::from_millis(record.time_ms) > oldest {
+                    break;
+                }
+                kept = Some(record.number.clamp(count + 1, last));
             }
-            self.append(Entry::new(PRUNE, &pair[1].to_string(), "done"))?;
+            let Some(kept) = kept else { return Ok(()) };
+            self.append(Entry::new(PRUNE, &kept.to_string(), "done"))?;
             self.sync().await?;
-            files::remove(&*storage, &segment::name(pair[0])).await?;
-            storage.sync_directory(&files::path("trail")).await?;
+            segments.remove_before(kept).await?;
         }
-        Ok(())
     }
 
     fn now(&self) -> Duration {
         self.0.system.clock().now()
     }
+}
+
+/// Opens a shared trail for a caller that starts its supervisor.
+///
+/// # Errors
+/// Returns the errors of [`Trail::open`].
+pub async fn open_shared(
+    system: &System,
+    shared: SharedTrail,
+    options: TrailOptions,
+) -> Result<Trail, TrailError> {
+    let now_ms = system.clock().now().as_millis() as u64;
+    let (writer, reader) = SharedWriter::open(shared, options.anchors, now_ms).await?;
+    Ok(Trail::start(system, AnyWriter::Shared(writer), reader, options.keep).await)
 }

@@ -9,8 +9,8 @@ use tokio::time::timeout;
 use umbel_actors::storage::{OpenMode, Storage, StorageFile};
 
 use crate::checkpoint::Chain;
-use crate::segment::{self, Batches, HEADER};
-use crate::{Anchor, Checkpoint, Reader, Record, TrailError, digest, files};
+use crate::segment::{self, Batches, HEADER, Segments};
+use crate::{Anchor, Checkpoint, Reader, TrailError, digest, files};
 
 const KEY_PREFIX: &str = "umbel-trail-key 1 ";
 
@@ -69,7 +69,7 @@ impl Writer {
         if checkpoint.origin != origin || !checkpoint.is_signed() {
             return Err(TrailError::Forged { record: chain.count });
         }
-        let reader = Reader { storage: storage.clone(), origin, anchors };
+        let reader = Reader { segments: Segments::Folder(storage.clone()), origin, anchors };
         if let Some(ahead) = reader.anchored().await?.iter().find(|it| it.count > chain.count) {
             return Err(TrailError::Missing { from: chain.count + 1, to: ahead.count });
         }
@@ -134,13 +134,4 @@ async fn load_key(
         .ok_or_else(|| {
             TrailError::Unavailable("trail/key is missing or invalid; restore it".into())
         })
-}
-
-/// Returns the time of the last record of a segment.
-pub(crate) async fn last_time_ms(storage: &dyn Storage, count: u64) -> Result<u64, TrailError> {
-    let bytes = segment::read(storage, count).await?;
-    let last = bytes
-        .rsplit(|byte| *byte == b'\n')
-        .find_map(|line| serde_json::from_slice::<Record>(line).ok());
-    last.map(|it| it.time_ms).ok_or(TrailError::Damaged { record: count + 1 })
 }

@@ -15,8 +15,9 @@ use umbel_actors::supervision::AutoShutdown;
 use umbel_actors::{Backoff, Message, Restart, Strategy, Supervisor};
 
 use super::{BATCH_MAX, Trail};
+use crate::shared::SharedWriter;
 use crate::writer::Writer;
-use crate::{Record, TrailError};
+use crate::{Checkpoint, Record, TrailError};
 
 const LINGER: Duration = Duration::from_millis(10);
 const RETRY_AFTER: Duration = Duration::from_millis(250);
@@ -33,15 +34,37 @@ pub(super) enum Task {
     Failed(Box<State>),
 }
 
+/// The writer of a folder, or one of the writers of a shared store.
+pub(super) enum AnyWriter {
+    Folder(Writer),
+    Shared(SharedWriter),
+}
+
+impl AnyWriter {
+    pub(super) fn checkpoint(&self) -> &Checkpoint {
+        match self {
+            Self::Folder(writer) => &writer.checkpoint,
+            Self::Shared(writer) => &writer.checkpoint,
+        }
+    }
+
+    async fn write(&mut self, lines: &[String], records: &mut [Record]) -> Result<(), TrailError> {
+        match self {
+            Self::Folder(writer) => writer.write(lines).await,
+            Self::Shared(writer) => writer.write(records).await,
+        }
+    }
+}
+
 /// The writer, and the batch that is not durable yet.
 pub(super) struct State {
-    writer: Writer,
+    writer: AnyWriter,
     lines: Vec<String>,
     records: Vec<Record>,
 }
 
 impl Task {
-    pub(super) fn spawn(trail: &Trail, writer: Writer) -> Self {
+    pub(super) fn spawn(trail: &Trail, writer: AnyWriter) -> Self {
         Self::resume(trail, Box::new(State { writer, lines: Vec::new(), records: Vec::new() }))
     }
 
@@ -184,14 +207,18 @@ impl Trail {
             if lines.is_empty() {
                 (*lines, *records) = self.next_batch().await;
             }
-            while let Err(why) = writer.write(lines).await {
+            while let Err(why) = writer.write(lines, records).await {
                 self.0.status.send_modify(|status| status.write_error = Some(why));
                 sleep(RETRY_AFTER).await;
             }
-            self.0.queue.lock().bytes -= lines.drain(..).map(|it| it.len()).sum::<usize>();
-            self.0
-                .status
-                .send_modify(|it| (it.durable, it.write_error) = (writer.checkpoint.clone(), None));
+            {
+                let mut queue = self.0.queue.lock();
+                queue.written += lines.len() as u64;
+                queue.bytes -= lines.drain(..).map(|it| it.len()).sum::<usize>();
+            }
+            self.0.status.send_modify(|it| {
+                (it.durable, it.write_error) = (writer.checkpoint().clone(), None)
+            });
             for record in records.drain(..) {
                 let _ = self.0.followers.send(Arc::new(record));
             }
