@@ -1,8 +1,9 @@
-//! One connection to a server. No other file of the client uses rmcp.
+//! One connection to a server.
 
 use std::error::Error;
 use std::process::Stdio;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rmcp::model::{
     CallToolRequestParams, ErrorCode, PaginatedRequestParams, ProtocolVersion,
@@ -10,9 +11,7 @@ use rmcp::model::{
 };
 use rmcp::service::{ClientInitializeError, NotificationContext, RunningService};
 use rmcp::transport::StreamableHttpClientTransport;
-use rmcp::transport::streamable_http_client::{
-    StreamableHttpClientTransportConfig, StreamableHttpError,
-};
+use rmcp::transport::streamable_http_client::StreamableHttpClientTransportConfig;
 use rmcp::{
     ClientCacheConfig, ClientHandler, ClientLifecycleMode, ClientServiceExt, RoleClient,
     ServiceError,
@@ -20,16 +19,21 @@ use rmcp::{
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 use tokio::sync::Notify;
-use umbel_agents::{ToolError, ToolResult};
+use umbel_agents::{ToolError, ToolOutput, ToolResult};
 
 use crate::content;
 use crate::server::Endpoint;
+use crate::token::{Authorized, HttpError, NotRenewed};
 
 /// Maximum number of pages in one listing.
 const PAGES_MAX: usize = 64;
 
 /// Length of a listing of resources after which no further page is read.
 const LISTING_BYTES: usize = 256 << 10;
+
+/// The pause after a refusal that names none, and the longest pause.
+const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The variables that a child inherits. They describe the user and the machine, and hold no secrets.
 #[cfg(not(windows))]
@@ -54,6 +58,13 @@ const FORMER_TRANSPORT: &str = "its type is `sse`, the former transport of MCP, 
     use its URL for streamable HTTP, which often ends with /mcp";
 
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
+
+/// A request that the server has turned away. Its connection still works.
+pub(crate) struct Refusal {
+    pub(crate) reason: String,
+    /// The time for which the server gets no further request.
+    pub(crate) pause: Duration,
+}
 
 pub(crate) struct Connection {
     service: RunningService<RoleClient, Listener>,
@@ -115,16 +126,29 @@ impl Connection {
         if endpoint.command.is_empty() {
             let mut config = StreamableHttpClientTransportConfig::with_uri(&*endpoint.url)
                 .reinit_on_expired_session(true);
-            for (name, value) in &endpoint.headers {
+            let is_replaced =
+                |name: &str| endpoint.token.is_some() && name.eq_ignore_ascii_case("authorization");
+            for (name, value) in endpoint.headers.iter().filter(|it| !is_replaced(it.0)) {
                 config.custom_headers.insert(name.parse()?, value.expose().parse()?);
             }
             let mut client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
             if endpoint.url.starts_with("http:") {
                 client = client.no_proxy().tls_certs_only([]);
             }
-            let transport = StreamableHttpClientTransport::with_client(client.build()?, config);
-            let service = listener.serve_with_lifecycle(transport, mode).await.map_err(refused)?;
-            return Ok(Self { service, process: None });
+            let service = match (client.build()?, endpoint.token.clone()) {
+                (client, None) => {
+                    let transport = StreamableHttpClientTransport::with_client(client, config);
+                    listener.serve_with_lifecycle(transport, mode).await
+                }
+                (client, Some(token)) => {
+                    let transport = StreamableHttpClientTransport::with_client(
+                        Authorized { client, token },
+                        config,
+                    );
+                    listener.serve_with_lifecycle(transport, mode).await
+                }
+            };
+            return Ok(Self { service: service.map_err(refused)?, process: None });
         }
         let mut command = Command::new(&endpoint.command);
         command.args(&endpoint.args).env_clear();
@@ -159,18 +183,12 @@ impl Peer {
         !self.0.is_transport_closed()
     }
 
-    pub(crate) async fn tools(&self) -> Result<Vec<Value>, Failure> {
+    pub(crate) async fn tools(&self) -> Result<Vec<Value>, ServiceError> {
         if self.0.peer_info().is_some_and(|it| it.capabilities.tools.is_none()) {
             return Ok(Vec::new());
         }
-        Ok(self
-            .0
-            .list_all_tools_with_max_pages(PAGES_MAX)
-            .await?
-            .items
-            .iter()
-            .map(|it| json!(it))
-            .collect())
+        let listed = self.0.list_all_tools_with_max_pages(PAGES_MAX).await?;
+        Ok(listed.items.iter().map(|it| json!(it)).collect())
     }
 
     pub(crate) fn has_resources(&self) -> bool {
@@ -181,24 +199,28 @@ impl Peer {
         self.0.peer_info()?.instructions.clone()
     }
 
-    pub(crate) async fn call(&self, tool: &str, arguments: &Value) -> ToolResult {
+    pub(crate) async fn call(
+        &self,
+        tool: &str,
+        arguments: &Value,
+    ) -> Result<ToolResult, ServiceError> {
         let request = CallToolRequestParams::new(tool.to_owned())
             .with_arguments(arguments.as_object().cloned().unwrap_or_default());
-        content::of_call(&json!(self.0.call_tool(request).await.map_err(failed)?))
+        Ok(content::of_call(&json!(self.0.call_tool(request).await?)))
     }
 
-    pub(crate) async fn read(&self, uri: &str) -> ToolResult {
+    pub(crate) async fn read(&self, uri: &str) -> Result<ToolOutput, ServiceError> {
         let read = self.0.read_resource(ReadResourceRequestParams::new(uri)).await;
-        Ok(content::of_resource(&json!(read.map_err(failed)?.contents)))
+        Ok(content::of_resource(&json!(read?.contents)))
     }
 
     /// Lists the resources and the templates. A listing that reaches a limit ends with the cursor of the rest.
-    pub(crate) async fn resources(&self, cursor: Option<&str>) -> ToolResult {
+    pub(crate) async fn resources(&self, cursor: Option<&str>) -> Result<ToolOutput, ServiceError> {
         let templates = if cursor.is_none() { self.templates().await } else { Vec::new() };
         let (mut entries, mut cursor) = (Vec::new(), cursor.map(String::from));
         for _ in 0..PAGES_MAX {
             let request = PaginatedRequestParams::default().with_cursor(cursor);
-            let page = self.0.list_resources(Some(request)).await.map_err(failed)?;
+            let page = self.0.list_resources(Some(request)).await?;
             entries.extend(page.resources.iter().map(|it| json!(it).to_string()));
             cursor = page.next_cursor;
             if cursor.is_none() || entries.iter().map(String::len).sum::<usize>() > LISTING_BYTES {
@@ -232,12 +254,29 @@ fn refused(why: ClientInitializeError) -> Failure {
     }
 }
 
-fn was_not_sent(why: &Failure) -> bool {
-    let why = why.downcast_ref::<StreamableHttpError<reqwest::Error>>();
-    matches!(why, Some(StreamableHttpError::Client(why)) if why.is_connect())
+impl Refusal {
+    /// Returns the refusal, if the error is one.
+    pub(crate) fn of(why: &ServiceError) -> Option<Self> {
+        let ServiceError::TransportSend(why) = why else { return None };
+        let (reason, seconds) = match why.error.downcast_ref()? {
+            HttpError::HttpStatus(it) if it.status == 429 => {
+                let seconds = it.retry_after.as_ref().and_then(|it| it.trim().parse().ok());
+                ("it limits the rate of requests (status 429)".into(), seconds)
+            }
+            HttpError::AuthRequired(_) => ("it refuses the credentials (status 401)".into(), None),
+            HttpError::Io(why) => (why.get_ref()?.downcast_ref::<NotRenewed>()?.to_string(), None),
+            _ => return None,
+        };
+        Some(Self { reason, pause: seconds.map_or(PAUSE, Duration::from_secs).min(PAUSE_MAX) })
+    }
 }
 
-fn failed(why: ServiceError) -> ToolError {
+fn was_not_sent(why: &Failure) -> bool {
+    matches!(why.downcast_ref(), Some(HttpError::Client(why)) if why.is_connect())
+}
+
+/// Returns the error of a request that was no [`Refusal`].
+pub(crate) fn failed(why: ServiceError) -> ToolError {
     match why {
         // JSON-RPC: an invalid request, method or parameter.
         ServiceError::McpError(why) if (-32602..=-32600).contains(&why.code.0) => {

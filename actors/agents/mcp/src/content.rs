@@ -6,11 +6,15 @@ use umbel_agents::{Attachment, ToolError, ToolOutput, ToolResult};
 /// The key in `_meta` by which an endpoint of Umbel states whether a failed call ran: `no`, `yes` or `unknown`.
 pub(crate) const EXECUTED: &str = "umbel/executed";
 
+/// The key in `_meta` by which an endpoint of Umbel states that the structured content only repeats the parts.
+pub(crate) const REPEATED: &str = "umbel/repeated";
+
 /// Converts the result of `tools/call`.
 pub(crate) fn of_call(result: &Value) -> ToolResult {
     let parts = result["content"].as_array().map_or(&[][..], |it| it);
     let (mut lines, attachments) = read(parts);
-    let structured = result.get("structuredContent").filter(|it| !repeats(it, parts));
+    let structured = result.get("structuredContent").filter(|_| result["_meta"][REPEATED] != true);
+    let structured = structured.filter(|it| !repeats(it, parts));
     lines.extend(structured.map(Value::to_string));
     if result["isError"] != true {
         return Ok(output(&lines, attachments));

@@ -53,6 +53,8 @@ use crate::McpError;
 /// # fn main() {}
 /// ```
 ///
+/// The attachments of a `ToolOutput` become blocks of the types `image`, `audio` and `resource`.
+///
 /// The result of a failed call has `isError`. Its text begins with `not executed`, `failed` or `outcome unknown`,
 /// and `_meta["umbel/executed"]` is `no`, `yes` or `unknown` accordingly.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! The tools of MCP servers, for agents.
 //!
 //! Describe each server by [`McpServer`], start them by [`Mcp::start`], and pass the result to
-//! `AgentsBuilder::tools`. A tool is named `server.tool`. [`Pins`] withholds a tool whose definition has
+//! `AgentsBuilder::tools`. An application does both in `AppBuilder::mcp`. A tool is named `server.tool`. [`Pins`] withholds a tool whose definition has
 //! changed, and [`Signatures`] one whose SchemaPin signature is wrong.
 //!
 //! In the other direction, `McpEndpoint` offers methods of services and kinds of agents to MCP clients. It needs
@@ -17,6 +17,7 @@ mod mcp;
 mod pins;
 mod server;
 mod signatures;
+mod token;
 
 #[cfg(feature = "server")]
 pub use endpoint::{McpEndpoint, McpEndpointBuilder};
@@ -27,3 +28,9 @@ pub use pins::Pins;
 pub use server::McpServer;
 pub use signatures::Signatures;
 pub use umbel_secret::Secret;
+
+/// Items for the other crates of Umbel. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::mcp::{Running, start_within};
+}

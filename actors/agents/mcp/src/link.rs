@@ -11,7 +11,7 @@ use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Backoff, Message};
 use umbel_agents::{Permit, Tool, ToolError, ToolResult, UNTRUSTED};
 
-use crate::connection::{Connection, Failure, Peer};
+use crate::connection::{Connection, Failure, Peer, Refusal, failed};
 use crate::pins::{Definitions, difference, is_invisible};
 use crate::{McpServer, Pins};
 
@@ -54,6 +54,8 @@ pub(crate) struct Link {
 pub(crate) struct View {
     pub(crate) peer: Option<Peer>,
     pub(crate) failure: Option<String>,
+    /// The reason for the last refusal and the end of its pause, until the server takes a request again.
+    refusal: Option<(String, Instant)>,
     pub(crate) tools: BTreeMap<String, Arc<Tool>>,
     pub(crate) withheld: Vec<Withheld>,
 }
@@ -118,14 +120,44 @@ impl Drop for Connector {
 
 impl Link {
     pub(crate) fn new(server: McpServer, pins: Arc<Pins>) -> Self {
-        Self {
+        let link = Self {
             server,
             pins,
             view: watch::Sender::default(),
             changed: Arc::default(),
             calls: Semaphore::new(CALLS_MAX),
             listing: tokio::sync::Mutex::default(),
-        }
+        };
+        link.view.send_modify(|view| view.tools = link.pinned_tools());
+        link
+    }
+
+    /// Returns the tools that are offered until the server has listed its own. Their calls wait for that.
+    fn pinned_tools(&self) -> BTreeMap<String, Arc<Tool>> {
+        let pinned = self.pins.of(&self.server.name).unwrap_or_default().into_iter();
+        let tools = pinned.filter_map(|(name, text)| {
+            let mut tool = self.described(&name, &text).ok()?;
+            tool.is_idempotent = self.server.idempotent.contains(&name);
+            Some((name, Arc::new(tool)))
+        });
+        tools.collect()
+    }
+
+    /// Returns the reason why the server takes no calls, or may not take the next one.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let view = self.view.borrow();
+        let unconnected = view.peer.is_none().then(|| "it has not connected yet".into());
+        view.failure.clone().or(unconnected).or(view.refusal.as_ref().map(|it| it.0.clone()))
+    }
+
+    fn pause(&self, Refusal { reason, pause }: Refusal) {
+        let reason: String = without_urls(&reason).chars().take(500).collect();
+        self.view.send_modify(|view| {
+            if view.refusal.is_none() {
+                tracing::warn!(target: "umbel::mcp", server = self.server.name, reason, "an MCP server refuses requests");
+            }
+            view.refusal = Some((reason, Instant::now() + pause));
+        });
     }
 
     async fn serve(self: &Arc<Self>) -> Result<(), Failure> {
@@ -153,7 +185,15 @@ impl Link {
         let _alone = self.listing.lock().await;
         let listed = timeout(self.server.connect_within, peer.tools())
             .await
-            .map_err(|_| "it did not list its tools in time")??;
+            .map_err(|_| "it did not list its tools in time")?;
+        let is_connected = self.view.borrow().peer.is_some();
+        // The end of the connection would leave the running calls without an outcome.
+        if let Some(refusal) = listed.as_ref().err().and_then(Refusal::of).filter(|_| is_connected)
+        {
+            self.pause(refusal);
+            return Ok(());
+        }
+        let listed = listed?;
         if listed.len() > TOOLS_MAX {
             return Err(format!("it has more than {TOOLS_MAX} tools").into());
         }
@@ -172,7 +212,9 @@ impl Link {
             tool.is_idempotent = true;
             tools.insert(RESOURCES.into(), Arc::new(tool));
         }
-        self.view.send_modify(|view| (view.tools, view.withheld) = (tools, withheld));
+        self.view.send_modify(|view| {
+            (view.tools, view.withheld, view.refusal) = (tools, withheld, None)
+        });
         Ok(())
     }
 
@@ -221,18 +263,20 @@ impl Link {
             return Err("its definition is longer than 64 KiB".into());
         }
         self.server.signatures.check(&definition, listed)?;
-        let visible: Value =
-            serde_json::from_str(&text.replace(is_invisible, "")).map_err(|why| why.to_string())?;
-        let description = visible["description"].as_str().unwrap_or_default();
-        let mut tool = self.tool(
-            name,
-            &description[..description.floor_char_boundary(4096)],
-            visible["inputSchema"].clone(),
-        );
+        let mut tool = self.described(name, &text)?;
         let is_declared =
             ["idempotentHint", "readOnlyHint"].iter().any(|it| listed["annotations"][it] == true);
         tool.is_idempotent = is_declared && self.server.idempotent.contains(name);
         Ok((tool, text))
+    }
+
+    /// Returns the tool that the text of a pin describes.
+    fn described(&self, name: &str, text: &str) -> Result<Tool, String> {
+        let visible: Value =
+            serde_json::from_str(&text.replace(is_invisible, "")).map_err(|why| why.to_string())?;
+        let description = visible["description"].as_str().unwrap_or_default();
+        let description = &description[..description.floor_char_boundary(4096)];
+        Ok(self.tool(name, description, visible["inputSchema"].clone()))
     }
 
     fn tool(&self, name: &str, description: &str, schema: Value) -> Tool {
@@ -243,8 +287,17 @@ impl Link {
     }
 
     pub(crate) fn peer(&self) -> Result<Peer, ToolError> {
-        let peer = self.view.borrow().peer.clone().filter(Peer::is_open);
+        let view = self.view.borrow();
+        if view.refusal.as_ref().is_some_and(|it| Instant::now() < it.1) {
+            return Err(self.refused());
+        }
+        let peer = view.peer.clone().filter(Peer::is_open);
         peer.ok_or_else(|| ToolError::unavailable(self.reason("is not connected")))
+    }
+
+    /// Returns the error after a refusal. The model reads it, so only the health has the reason.
+    fn refused(&self) -> ToolError {
+        ToolError::unavailable(self.reason("refuses requests"))
     }
 
     fn reason(&self, why: &str) -> String {
@@ -262,11 +315,17 @@ impl Link {
         }
         // Models fill unused parameters with empty texts.
         let argument = |name: &str| permit.arguments()[name].as_str().filter(|it| !it.is_empty());
-        let result = match (name, argument("uri")) {
-            (RESOURCES, Some(uri)) => peer.read(uri).await,
-            (RESOURCES, None) => peer.resources(argument("cursor")).await,
+        let answer = match (name, argument("uri")) {
+            (RESOURCES, Some(uri)) => peer.read(uri).await.map(Ok),
+            (RESOURCES, None) => peer.resources(argument("cursor")).await.map(Ok),
             (name, _) => peer.call(name, permit.arguments()).await,
         };
+        if let Some(refusal) = answer.as_ref().err().and_then(Refusal::of) {
+            self.pause(refusal);
+            return Err(self.refused());
+        }
+        self.view.send_modify(|view| _ = view.refusal.take_if(|it| it.1 <= Instant::now()));
+        let result = answer.unwrap_or_else(|why| Err(failed(why)));
         if matches!(result, Err(ToolError::Unknown(_) | ToolError::NotExecuted(_))) {
             // Listing shows whether the connection still works.
             self.changed.notify_one();

@@ -5,16 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use umbel_actors::System;
+use tokio::time::timeout;
+use umbel_actors::{Backoff, Strategy, Supervisor, SupervisorRef, System};
 use umbel_agents::{BoxFuture, Permit, Tool, ToolError, ToolResult, ToolSource};
 
-use crate::link::{Connector, Link};
+use crate::link::{Connector, Link, Lost};
 use crate::pins::is_invisible;
 use crate::{McpError, McpServer, Pins, Withheld};
 
 const SERVERS_MAX: usize = 100;
 
-/// Up to 100 MCP servers. Each is reconnected with back-off, until the system shuts down.
+/// The delay before a connection's actor is restarted. It keeps the restarts below the limit of their supervisor.
+const RESTART_AFTER: Backoff =
+    Backoff::exponential(Duration::from_millis(100), Duration::from_secs(30));
+
+/// Up to 100 MCP servers. Each has a supervised actor that reconnects it with back-off, until the system shuts down.
 ///
 /// ```no_run
 /// use umbel::agents::{Agent, ToolSource};
@@ -50,6 +55,17 @@ impl Mcp {
         pins: Pins,
         servers: impl IntoIterator<Item = McpServer>,
     ) -> Result<Self, McpError> {
+        let (mcp, _) = Self::supervise(system, "mcp", pins, servers).await?;
+        mcp.first_attempts().await;
+        Ok(mcp)
+    }
+
+    async fn supervise(
+        system: &System,
+        name: &str,
+        pins: Pins,
+        servers: impl IntoIterator<Item = McpServer>,
+    ) -> Result<(Self, SupervisorRef), McpError> {
         let (pins, mut links) = (Arc::new(pins), BTreeMap::new());
         for server in servers {
             let name = server.name.clone();
@@ -69,20 +85,28 @@ impl Mcp {
             };
             return Err(McpError::Invalid(format!("the server {name:?} {why}")));
         }
-        for link in links.values() {
-            system
-                .start(Connector::new(link.clone()))
-                .await
-                .map_err(|why| McpError::Invalid(why.to_string()))?;
+        let is_free = |tree: &String| {
+            links.keys().all(|it| system.whereis::<Lost>(&format!("{tree}/{it}")).is_none())
+        };
+        let mut names = [name.to_owned()].into_iter().chain((2..).map(|it| format!("{name}~{it}")));
+        let name = names.find(is_free).expect("the range has no end");
+        let mut tree = Supervisor::new(&*name, Strategy::OneForOne)
+            .intensity(10 * SERVERS_MAX as u32, Duration::from_secs(1));
+        for (server, link) in links.clone() {
+            let child =
+                system.supervised(format!("{name}/{server}"), move || Connector::new(link.clone()));
+            tree = tree.child(child.backoff(RESTART_AFTER));
         }
-        for link in links.values() {
-            let _ = link
-                .view
-                .subscribe()
-                .wait_for(|it| it.peer.is_some() || it.failure.is_some())
-                .await;
+        let tree =
+            system.supervise(tree).await.map_err(|why| McpError::Invalid(why.to_string()))?;
+        Ok((Self(Arc::new(links)), tree))
+    }
+
+    async fn first_attempts(&self) {
+        for link in self.0.values() {
+            let mut view = link.view.subscribe();
+            let _ = view.wait_for(|it| it.peer.is_some() || it.failure.is_some()).await;
         }
-        Ok(Self(Arc::new(links)))
     }
 
     /// Returns a server's advice on using its tools, if the server is connected and has any.
@@ -152,9 +176,10 @@ impl ToolSource for Mcp {
     }
 
     fn problems(&self) -> Vec<String> {
-        let failed = self.0.iter().filter_map(|(name, it)| {
-            Some(format!("the MCP server {name}: {}", it.view.borrow().failure.as_ref()?))
-        });
+        let failed = self
+            .0
+            .iter()
+            .filter_map(|(name, it)| Some(format!("the MCP server {name}: {}", it.problem()?)));
         failed
             .chain(
                 self.withheld()
@@ -162,5 +187,65 @@ impl ToolSource for Mcp {
                     .map(|it| format!("{} is withheld: {:.500}", it.tool, it.reason)),
             )
             .collect()
+    }
+}
+
+/// Servers that run until this is dropped.
+pub struct Running {
+    mcp: Mcp,
+    tree: SupervisorRef,
+}
+
+/// Starts servers under a supervisor with a name, and waits for their first attempts for a limited time.
+///
+/// # Errors
+/// Returns the errors of [`Mcp::start`].
+pub async fn start_within(
+    system: &System,
+    name: &str,
+    pins: Pins,
+    servers: &[McpServer],
+    within: Duration,
+) -> Result<Running, McpError> {
+    let (mcp, tree) = Mcp::supervise(system, name, pins, servers.to_vec()).await?;
+    let running = Running { mcp, tree };
+    let _ = timeout(within, running.mcp.first_attempts()).await;
+    Ok(running)
+}
+
+impl Running {
+    /// Returns the servers as a source of tools.
+    pub fn mcp(&self) -> &Mcp {
+        &self.mcp
+    }
+
+    /// Returns the supervisor of the connections.
+    pub fn tree(&self) -> &SupervisorRef {
+        &self.tree
+    }
+
+    /// Returns whether the connections serve for other descriptions and pins. If so, those renew their tokens from now on.
+    pub fn adopt(&self, pins: &Pins, servers: &[McpServer]) -> bool {
+        let links = &self.mcp.0;
+        let fits = |new: &McpServer| {
+            links.get(&new.name).is_some_and(|it| it.server.is_like(new) && it.pins.is_like(pins))
+        };
+        if links.len() != servers.len() || !servers.iter().all(fits) {
+            return false;
+        }
+        for new in servers {
+            if let (Some(own), Some(new)) =
+                (&links[&new.name].server.endpoint.token, &new.endpoint.token)
+            {
+                own.renew_like(new);
+            }
+        }
+        true
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.tree.cell().stop(None);
     }
 }

@@ -25,7 +25,7 @@ pub struct Pins {
 /// Definitions as indented JSON with sorted keys, by the names of the tools.
 pub(crate) type Definitions = BTreeMap<String, String>;
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
     format: u32,
@@ -43,6 +43,12 @@ impl Pins {
         let file =
             read(&path).map_err(|why| McpError::Pins(format!("{}: {why}", path.display())))?;
         Ok(Self { path, file: Mutex::new(file) })
+    }
+
+    /// Returns whether other pins have the same file and the same content.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        let own = self.file.lock().clone();
+        self.path == other.path && own == *other.file.lock()
     }
 
     pub(crate) fn of(&self, server: &str) -> Option<Definitions> {

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use umbel_secret::Secret;
 
+use crate::token::{Token, by_client_credentials};
 use crate::{McpError, Signatures};
 
 /// The description of an MCP server. Its results are untrusted, and its tools count as sending.
@@ -46,6 +48,8 @@ pub(crate) struct Endpoint {
     pub(crate) transport: Option<String>,
     pub(crate) url: String,
     pub(crate) headers: BTreeMap<String, Secret>,
+    #[serde(skip)]
+    pub(crate) token: Option<Arc<Token>>,
     disabled: bool,
     #[serde(flatten)]
     unknown: BTreeMap<String, IgnoredAny>,
@@ -139,6 +143,43 @@ impl McpServer {
         self
     }
 
+    /// Sets a function that returns a bearer token which expires. It replaces a header `Authorization`.
+    ///
+    /// The client calls it before the first request, and again after the status 401. If the function fails or takes
+    /// more than 30 s, the server is unavailable. Operators see the text of its error.
+    pub fn renewable_token<F, T, E>(
+        mut self,
+        source: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<T, E>> + Send + 'static,
+        T: Into<Secret>,
+        E: std::fmt::Display,
+    {
+        self.endpoint.token = Some(Arc::new(Token::new(Arc::new(move || {
+            let token = source();
+            Box::pin(async move { token.await.map(T::into).map_err(|why| why.to_string()) })
+        }))));
+        self
+    }
+
+    /// Gets and renews a token by OAuth's client credentials, with the scopes that the server advertises.
+    ///
+    /// `issuer` is the URL of the authorization server that knows the client. If the MCP server names another one,
+    /// the secret is not sent, and the server is unavailable.
+    pub fn client_credentials(
+        self,
+        issuer: &str,
+        client_id: &str,
+        secret: impl Into<Secret>,
+    ) -> Self {
+        let (url, issuer) = (self.endpoint.url.clone(), issuer.to_owned());
+        let (client_id, secret) = (client_id.to_owned(), secret.into());
+        self.renewable_token(move || {
+            by_client_credentials(url.clone(), issuer.clone(), client_id.clone(), secret.clone())
+        })
+    }
+
     /// Believes the server if it declares this tool as idempotent or read-only.
     pub fn idempotent(mut self, tool: &str) -> Self {
         self.idempotent.insert(tool.into());
@@ -163,6 +204,22 @@ impl McpServer {
     /// Sets the check of signatures.
     pub fn signatures(self, signatures: Signatures) -> Self {
         Self { signatures, ..self }
+    }
+
+    /// Returns whether a connection to this server would serve for another description, whatever renews their tokens.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        fn exposed(secrets: &BTreeMap<String, Secret>) -> Vec<(&String, &str)> {
+            secrets.iter().map(|(name, value)| (name, value.expose())).collect()
+        }
+        let (own, new) = (&self.endpoint, &other.endpoint);
+        (&self.name, &self.idempotent, self.sends) == (&other.name, &other.idempotent, other.sends)
+            && self.signatures.is_like(&other.signatures)
+            && (self.deadline, self.connect_within) == (other.deadline, other.connect_within)
+            && (&own.command, &own.args, &own.cwd, &own.url)
+                == (&new.command, &new.args, &new.cwd, &new.url)
+            && (exposed(&own.env), exposed(&own.headers))
+                == (exposed(&new.env), exposed(&new.headers))
+            && own.token.is_some() == new.token.is_some()
     }
 }
 

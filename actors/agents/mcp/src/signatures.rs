@@ -19,6 +19,12 @@ pub struct Signatures {
 }
 
 impl Signatures {
+    /// Returns whether another check accepts the same tools.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        let parts = |it: &Self| (serde_json::json!(it.publisher), it.is_required, it.is_off);
+        parts(self) == parts(other)
+    }
+
     /// Ignores signatures.
     pub fn off() -> Self {
         Self { is_off: true, ..Self::default() }

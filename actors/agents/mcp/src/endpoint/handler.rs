@@ -15,13 +15,16 @@ use rmcp::{ErrorData, RoleServer, ServerHandler};
 use serde_json::{Value, json};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::sleep;
-use umbel_agents::ToolError;
+use umbel_agents::{ToolError, ToolOutput};
 
-use super::offer::{Answer, Offer};
-use crate::content::EXECUTED;
+use super::offer::{Answer, Offer, Returned};
+use crate::content::{EXECUTED, REPEATED};
 
 /// Maximum length of an answer. It is sent as text and as JSON, and the SDK for Python refuses events above 1 MiB.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
+
+/// Maximum length of the attachments of an answer, in Base64.
+const ATTACHED_BYTES_MAX: usize = 12 << 20;
 
 #[derive(Clone)]
 pub(super) struct Handler(pub(super) Arc<Shared>);
@@ -116,26 +119,79 @@ async fn report(
 }
 
 fn result(answer: Answer) -> CallToolResult {
-    let mut text = match &answer {
-        Ok(Value::String(text)) => text.clone(),
-        Ok(other) => other.to_string(),
-        Err(why) => why.to_string(),
-    };
-    let mut result = json!({ "isError": answer.is_err() });
-    match answer {
-        Ok(value) if value.is_object() && text.len() <= ANSWER_BYTES_MAX => {
-            result["structuredContent"] = value;
+    let mut result = json!({ "isError": answer.is_err(), "resultType": "complete" });
+    result["content"] = match answer {
+        Ok(Returned { json, output }) => {
+            let text = json.as_str().map_or_else(|| json.to_string(), String::from);
+            if json.is_object() && text.len() <= ANSWER_BYTES_MAX {
+                result["structuredContent"] = json;
+            }
+            match output {
+                Some(output) => {
+                    result["_meta"][REPEATED] = true.into();
+                    blocks(&output).into()
+                }
+                None => json!([text_block(&text)]),
+            }
         }
-        Ok(_) => {}
-        Err(ToolError::NotExecuted(_)) => result["_meta"][EXECUTED] = "no".into(),
-        Err(ToolError::Failed(_)) => result["_meta"][EXECUTED] = "yes".into(),
-        Err(ToolError::Unknown(_)) => result["_meta"][EXECUTED] = "unknown".into(),
-    }
-    let kept = text.floor_char_boundary(ANSWER_BYTES_MAX);
-    if kept < text.len() {
-        text = format!("{} [{} more bytes are left out]", &text[..kept], text.len() - kept);
-    }
-    (result["resultType"], result["content"]) =
-        ("complete".into(), json!([{ "type": "text", "text": text }]));
+        Err(why) => {
+            result["_meta"][EXECUTED] = match why {
+                ToolError::NotExecuted(_) => "no".into(),
+                ToolError::Failed(_) => "yes".into(),
+                ToolError::Unknown(_) => "unknown".into(),
+            };
+            json!([text_block(&why.to_string())])
+        }
+    };
     serde_json::from_value(result).expect("the result follows the protocol")
+}
+
+/// Returns a block for the text of an output, unless that is empty, and one for each attachment.
+fn blocks(output: &ToolOutput) -> Vec<Value> {
+    let mut blocks = Vec::from_iter((!output.text().is_empty()).then(|| text_block(output.text())));
+    let (mut bytes, mut left_out) = (0, 0);
+    for (number, it) in (1..).zip(output.attachments()) {
+        if bytes + it.base64().len() > ATTACHED_BYTES_MAX {
+            left_out += 1;
+            continue;
+        }
+        bytes += it.base64().len();
+        let (media_type, data) = (it.media_type(), it.base64());
+        blocks.push(match media_type.split('/').next() {
+            Some(kind @ ("image" | "audio")) => {
+                json!({ "type": kind, "mimeType": media_type, "data": data })
+            }
+            _ => {
+                let mut resource = json!({ "uri": uri(number, it.name()), "mimeType": media_type });
+                match it.text() {
+                    Some(text) => resource["text"] = text.into(),
+                    None => resource["blob"] = data.into(),
+                }
+                json!({ "type": "resource", "resource": resource })
+            }
+        });
+    }
+    blocks.extend(
+        (left_out > 0)
+            .then(|| text_block(&format!("[{left_out} attachments are left out for their size]"))),
+    );
+    blocks
+}
+
+fn uri(number: usize, name: &str) -> String {
+    let mut uri = reqwest::Url::parse("attachment:///").expect("this is a URL");
+    uri.path_segments_mut()
+        .expect("it has a path")
+        .pop_if_empty()
+        .extend([&number.to_string(), name]);
+    uri.into()
+}
+
+fn text_block(text: &str) -> Value {
+    let kept = text.floor_char_boundary(ANSWER_BYTES_MAX);
+    let text = match text.len() - kept {
+        0 => text.to_owned(),
+        rest => format!("{} [{rest} more bytes are left out]", &text[..kept]),
+    };
+    json!({ "type": "text", "text": text })
 }

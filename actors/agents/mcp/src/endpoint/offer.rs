@@ -1,5 +1,7 @@
 //! The tools of an endpoint.
 
+use std::any::Any;
+
 use futures_util::FutureExt;
 use rmcp::model::{Tool, ToolAnnotations};
 use schemars::JsonSchema;
@@ -8,7 +10,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use umbel_agents::__private::{describe, digest, guest_prefix, parse};
 use umbel_agents::{
-    AgentError, Agents, BoxFuture, End, Event, Outcome, Prompt, ToolError, UNTRUSTED,
+    AgentError, Agents, BoxFuture, End, Event, Outcome, Prompt, ToolError, ToolOutput, UNTRUSTED,
 };
 use umbel_services::{Method, ServiceHandle};
 
@@ -21,7 +23,14 @@ pub(super) struct Offer {
 /// The latest step of a call, in words. A slow client skips steps, and never holds up the call.
 pub(super) type Progress = watch::Sender<String>;
 
-pub(super) type Answer = Result<Value, ToolError>;
+pub(super) type Answer = Result<Returned, ToolError>;
+
+/// The answer of a tool.
+pub(super) struct Returned {
+    pub(super) json: Value,
+    /// The same answer, if it is an output with images or files.
+    pub(super) output: Option<ToolOutput>,
+}
 
 #[derive(Deserialize, JsonSchema)]
 struct Ask {
@@ -68,9 +77,11 @@ fn invalid(why: String) -> ToolError {
 
 async fn call<M: Method>(service: ServiceHandle, arguments: Value) -> Answer {
     let answer = service.call(parse::<M>(&arguments).map_err(invalid)?).await?;
-    serde_json::to_value(answer).map_err(|why| {
+    let json = serde_json::to_value(&answer).map_err(|why| {
         ToolError::Failed(format!("the tool ran, but its answer is not JSON: {why}"))
-    })
+    })?;
+    let output = (&answer as &dyn Any).downcast_ref::<ToolOutput>();
+    Ok(Returned { json, output: output.filter(|it| !it.attachments().is_empty()).cloned() })
 }
 
 /// Runs a turn. Its prompt has no id, so a drop cancels it.
@@ -97,7 +108,7 @@ async fn ask(agents: Agents, kind: String, arguments: Value, progress: Progress)
 fn answer(Outcome { text, end, .. }: Outcome) -> Answer {
     let why = format!("the turn ended as {end:?}, and its tools may have run");
     match end {
-        End::Answered => Ok(text.into()),
+        End::Answered => Ok(Returned { json: text.into(), output: None }),
         _ if text.is_empty() => Err(ToolError::Failed(why)),
         _ => Err(ToolError::Failed(format!("{why}; its last text was: {text}"))),
     }

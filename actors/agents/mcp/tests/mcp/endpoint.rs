@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream, Lines, duplex};
-use umbel_agents::{Agents, Verdict};
+use umbel_agents::{Agents, Attachment, ToolOutput, Verdict};
 use umbel_http::{Bearer, HttpOptions, HttpServer, Routes};
 use umbel_mcp::{McpEndpoint, McpEndpointBuilder, McpServer};
 use umbel_testkit::agents::*;
@@ -214,4 +214,48 @@ async fn the_sdk_for_python_calls_and_cancels_over_http_and_stdio_with_or_withou
     let arguments = [&*url, program.to_str().unwrap(), thread.name().unwrap()];
     python(&packages, include_str!("client.py"), &arguments).await;
     assert_eq!((place.paid(), agents.approvals().len()), (vec![5, 6, 5, 6], 0));
+}
+
+struct Screen;
+
+#[umbel::actor(tools)]
+impl Screen {
+    /// Returns a picture of the screen, with its sound and its log.
+    pub fn shot(&self) -> ToolOutput {
+        let log = Attachment::new("text/plain", "on").named("screen 1.log");
+        let files = [Attachment::new("image/png", "png"), Attachment::new("audio/wav", "wav"), log];
+        files.into_iter().fold("the screen".into(), ToolOutput::attach)
+    }
+}
+
+#[tokio::test]
+async fn the_attachments_of_an_answer_are_blocks_of_their_types() {
+    let place = Place::new().await;
+    place.services.start(umbel::services::ServiceHost::new("screen", || Screen)).await.unwrap();
+    let builder = shop(&place).await.1.tool::<screen::Shot>(place.services.service("screen"));
+    let mut client = Client::new(builder).await;
+    client.begin(1, "shot", json!({})).await;
+    let result = &client.read().await["result"];
+    let log =
+        json!({ "uri": "attachment:///3/screen%201.log", "mimeType": "text/plain", "text": "on" });
+    let blocks = json!([
+        { "type": "text", "text": "the screen" },
+        { "type": "image", "mimeType": "image/png", "data": "cG5n" },
+        { "type": "audio", "mimeType": "audio/wav", "data": "d2F2" },
+        { "type": "resource", "resource": log },
+    ]);
+    assert_eq!(
+        (&result["content"], &result["structuredContent"]["text"]),
+        (&blocks, &json!("the screen"))
+    );
+
+    // An agent reads each file once.
+    let endpoint =
+        McpEndpoint::builder("screen").tool::<screen::Shot>(place.services.service("screen"));
+    let ((_server, url), other) =
+        (listen(endpoint, HttpOptions::default()).await, Place::new().await);
+    let (_, ada) =
+        connect(&other, [McpServer::url("s", &url).header("authorization", "Bearer sesame")]).await;
+    let text = say(&ada, "s.shot {}").await;
+    assert!(text.contains("[a file of the type image/png]") && !text.contains("cG5n"), "{text}");
 }

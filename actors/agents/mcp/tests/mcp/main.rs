@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 
 mod endpoint;
+mod hosted;
 mod results;
 mod sdk;
 mod servers;

@@ -1,0 +1,196 @@
+//! A bearer token that expires, and the HTTP client that sends it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use futures_util::stream::BoxStream;
+use http::{HeaderName, HeaderValue};
+use rmcp::model::ClientJsonRpcMessage;
+use rmcp::transport::auth::{AuthorizationManager, ClientCredentialsConfig};
+use rmcp::transport::streamable_http_client::{
+    SseError, StreamableHttpClient, StreamableHttpError, StreamableHttpPostResponse,
+};
+use sse_stream::Sse;
+use thiserror::Error;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+use umbel_agents::BoxFuture;
+use umbel_derive::DebugAsDisplay;
+use umbel_secret::Secret;
+
+const RENEWAL_MAX: Duration = Duration::from_secs(30);
+
+pub(crate) type HttpError = StreamableHttpError<reqwest::Error>;
+
+type Source = Arc<dyn Fn() -> BoxFuture<'static, Result<Secret, String>> + Send + Sync>;
+type Headers = HashMap<HeaderName, HeaderValue>;
+
+/// A token, and the function that renews it.
+pub(crate) struct Token {
+    source: parking_lot::Mutex<Source>,
+    /// The lock is held during a renewal, so that concurrent calls share one.
+    current: Mutex<Option<Secret>>,
+}
+
+/// The reason why a request was not sent.
+#[derive(DebugAsDisplay, Error)]
+#[error("the token was not renewed: {0}")]
+pub(crate) struct NotRenewed(String);
+
+impl Token {
+    pub(crate) fn new(source: Source) -> Self {
+        Self { source: source.into(), current: Mutex::default() }
+    }
+
+    /// Leaves later renewals to the function of another token.
+    pub(crate) fn renew_like(&self, other: &Self) {
+        let source = other.source.lock().clone();
+        *self.source.lock() = source;
+    }
+
+    async fn get(&self) -> Result<Secret, HttpError> {
+        let renewed = timeout(RENEWAL_MAX, async {
+            let mut current = self.current.lock().await;
+            if let Some(token) = &*current {
+                return Ok(token.clone());
+            }
+            let source = self.source.lock().clone();
+            Ok(current.insert(source().await?.expose().trim().into()).clone())
+        });
+        let token = renewed.await.unwrap_or_else(|_| Err("it took more than 30 s".into()));
+        token.map_err(|why| io::Error::other(NotRenewed(why)).into())
+    }
+
+    /// Drops a token that the server may have refused, unless another call has renewed it.
+    async fn refused(&self, token: &Secret) {
+        self.current.lock().await.take_if(|it| it.is(token.expose().as_bytes()));
+    }
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Token")
+    }
+}
+
+/// Gets a token for the MCP server at a URL, by OAuth's client credentials.
+pub(crate) async fn by_client_credentials(
+    url: String,
+    issuer: String,
+    client_id: String,
+    secret: Secret,
+) -> Result<Secret, Box<dyn std::error::Error + Send + Sync>> {
+    let mut manager = AuthorizationManager::new_allowing_private_addresses(&url).await?;
+    let metadata = manager.resolve_metadata().await?.metadata;
+    // The MCP server names the issuer, and must not get the secret by naming itself.
+    let named = metadata.issuer.as_deref().unwrap_or("none");
+    if named.trim_end_matches('/') != issuer.trim_end_matches('/') {
+        let named = named.split_once("://").map_or(named, |it| it.1);
+        return Err(format!("the server names another issuer, {named:.200}").into());
+    }
+    manager.set_metadata(metadata);
+    let mut scopes = manager.select_scopes(None, &[]);
+    // This grant has no refresh token.
+    scopes.retain(|it| it != "offline_access");
+    let client_secret = secret.expose().into();
+    let config = ClientCredentialsConfig::ClientSecret {
+        client_id,
+        client_secret,
+        scopes,
+        resource: Some(url),
+    };
+    manager.validate_client_credentials_metadata(&config)?;
+    manager.configure_client_credentials(&config)?;
+    let answer = serde_json::to_value(manager.exchange_client_credentials(&config).await?)?;
+    Ok(answer["access_token"].as_str().ok_or("the answer has no token")?.into())
+}
+
+/// A client that adds the token to each request, and repeats one with a new token after the status 401.
+#[derive(Clone)]
+pub(crate) struct Authorized {
+    pub(crate) client: reqwest::Client,
+    pub(crate) token: Arc<Token>,
+}
+
+impl Authorized {
+    async fn send<T, F>(&self, request: impl Fn(Option<String>) -> F) -> Result<T, HttpError>
+    where
+        F: Future<Output = Result<T, HttpError>>,
+    {
+        let mut is_repeated = false;
+        loop {
+            let token = self.token.get().await?;
+            let why = match request(Some(token.expose().into())).await {
+                Ok(answer) => return Ok(answer),
+                Err(why) => why,
+            };
+            // rmcp keeps the status 401 only if the answer has a challenge. Without one, the request may have run.
+            let is_refused = matches!(why, HttpError::AuthRequired(_));
+            if is_refused || matches!(why, HttpError::UnexpectedServerResponse(_)) {
+                self.token.refused(&token).await;
+            }
+            if !is_refused || std::mem::replace(&mut is_repeated, true) {
+                return Err(why);
+            }
+        }
+    }
+}
+
+impl StreamableHttpClient for Authorized {
+    type Error = reqwest::Error;
+
+    async fn post_message(
+        &self,
+        uri: Arc<str>,
+        message: ClientJsonRpcMessage,
+        session: Option<Arc<str>>,
+        _: Option<String>,
+        headers: Headers,
+    ) -> Result<StreamableHttpPostResponse, HttpError> {
+        let post = |token| {
+            self.client.post_message(
+                uri.clone(),
+                message.clone(),
+                session.clone(),
+                token,
+                headers.clone(),
+            )
+        };
+        self.send(post).await
+    }
+
+    async fn delete_session(
+        &self,
+        uri: Arc<str>,
+        session: Arc<str>,
+        _: Option<String>,
+        headers: Headers,
+    ) -> Result<(), HttpError> {
+        self.send(|token| {
+            self.client.delete_session(uri.clone(), session.clone(), token, headers.clone())
+        })
+        .await
+    }
+
+    async fn get_stream(
+        &self,
+        uri: Arc<str>,
+        session: Option<Arc<str>>,
+        last_event: Option<String>,
+        _: Option<String>,
+        headers: Headers,
+    ) -> Result<BoxStream<'static, Result<Sse, SseError>>, HttpError> {
+        let get = |token| {
+            self.client.get_stream(
+                uri.clone(),
+                session.clone(),
+                last_event.clone(),
+                token,
+                headers.clone(),
+            )
+        };
+        self.send(get).await
+    }
+}

@@ -1,0 +1,209 @@
+//! Servers over HTTP that limit the rate, demand tokens which expire, or are away at the start.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+
+use axum::extract::{Form, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use serde_json::{Value, json};
+use umbel_agents::{AgentRef, ToolSource};
+use umbel_mcp::{Mcp, McpServer, Pins};
+use umbel_testkit::agents::*;
+use umbel_testkit::http;
+
+use crate::servers::{connect, tool};
+
+/// An MCP server that is its own authorization server.
+#[derive(Default)]
+struct Hosted {
+    /// The status with which it refuses all requests, or 0.
+    refusal: AtomicU32,
+    /// The token that it accepts. With 0, it needs none.
+    token: AtomicU32,
+    calls: AtomicU32,
+    grants: AtomicU32,
+    /// Held by a test to delay the answers of calls.
+    answers: tokio::sync::Mutex<()>,
+}
+
+fn origin(headers: &HeaderMap) -> String {
+    format!("http://{}", headers["host"].to_str().unwrap())
+}
+
+async fn respond(
+    State(server): State<Arc<Hosted>>,
+    headers: HeaderMap,
+    Json(request): Json<Value>,
+) -> Response {
+    let (token, refusal) = (server.token.load(SeqCst), server.refusal.load(SeqCst));
+    let is_authorized = token == 0
+        || headers.get("authorization").is_some_and(|it| *it == format!("Bearer t{token}"));
+    if refusal > 0 || !is_authorized {
+        let status = StatusCode::from_u16(if refusal > 0 { refusal as u16 } else { 401 }).unwrap();
+        return (status, [("www-authenticate", "Bearer"), ("retry-after", "1")]).into_response();
+    }
+    let result = match request["method"].as_str().unwrap() {
+        "initialize" => {
+            let info = json!({ "name": "test", "version": "1" });
+            json!({ "protocolVersion": "2025-06-18", "capabilities": { "tools": {} }, "serverInfo": info })
+        }
+        "tools/list" => json!({ "tools": [tool("Reads.")] }),
+        "tools/call" => {
+            server.calls.fetch_add(1, SeqCst);
+            drop(server.answers.lock().await);
+            json!({ "content": [{ "type": "text", "text": "tea" }] })
+        }
+        _ => return StatusCode::ACCEPTED.into_response(),
+    };
+    Json(json!({ "jsonrpc": "2.0", "id": request["id"], "result": result })).into_response()
+}
+
+async fn grant(
+    State(server): State<Arc<Hosted>>,
+    headers: HeaderMap,
+    Form(form): Form<BTreeMap<String, String>>,
+) -> Json<Value> {
+    server.grants.fetch_add(1, SeqCst);
+    let fields =
+        ["grant_type", "client_id", "client_secret", "scope", "resource"].map(|it| &*form[it]);
+    assert_eq!(
+        fields,
+        ["client_credentials", "shop", "sesame", "read", &format!("{}/mcp", origin(&headers))]
+    );
+    Json(
+        json!({ "access_token": format!("t{}", server.token.load(SeqCst)), "token_type": "Bearer" }),
+    )
+}
+
+/// Starts a server, and returns it with its origin.
+async fn hosted() -> (Arc<Hosted>, String) {
+    let resource = async |headers: HeaderMap| {
+        let origin = origin(&headers);
+        Json(
+            json!({ "resource": format!("{origin}/mcp"), "authorization_servers": [origin], "scopes_supported": ["read"] }),
+        )
+    };
+    let issuer = async |headers: HeaderMap| {
+        let origin = origin(&headers);
+        Json(
+            json!({ "issuer": origin, "authorization_endpoint": format!("{origin}/none"), "token_endpoint": format!("{origin}/token") }),
+        )
+    };
+    let server = Arc::new(Hosted::default());
+    let routes = Router::new()
+        .route("/mcp", post(respond))
+        .route("/token", post(grant))
+        .route("/.well-known/oauth-protected-resource/mcp", get(resource))
+        .route("/.well-known/oauth-authorization-server", get(issuer));
+    (server.clone(), http::serve(routes.with_state(server)).await)
+}
+
+fn at(origin: &str) -> McpServer {
+    McpServer::url("s", &format!("{origin}/mcp"))
+}
+
+async fn until_it_waits(agent: &AgentRef) {
+    until(async || agent.status().await.unwrap().waits_for.concat().contains("recovery")).await;
+}
+
+#[tokio::test]
+async fn after_429_or_401_a_call_waits_and_runs_once_and_a_running_call_keeps_its_connection() {
+    for status in [429, 401] {
+        let (place, (server, origin)) = (Place::new().await, hosted().await);
+        let mcp =
+            Mcp::start(&place.system, Pins::open(place.path("pins.toml")).unwrap(), [at(&origin)]);
+        let mcp = mcp.await.unwrap();
+        let (agents, ada) =
+            start(place.builder(obedient()).tools(mcp.clone()), desk().tools("s.*")).await;
+        let answers = server.answers.lock().await;
+        let running = agents.get("desk", "bob").unwrap().begin("s.read {}").await.unwrap();
+        until(async || server.calls.load(SeqCst) == 1).await;
+
+        server.refusal.store(status, SeqCst);
+        let refused = ada.begin("s.read {}").await.unwrap();
+        until_it_waits(&ada).await;
+        mcp.refresh().await;
+        has(&agents.health().problems["tools"], &format!("status {status}"));
+        drop(answers);
+        assert_eq!(running.outcome().await.unwrap().text, "tea");
+        server.refusal.store(0, SeqCst);
+        assert_eq!(
+            (&*refused.outcome().await.unwrap().text, server.calls.load(SeqCst)),
+            ("tea", 2)
+        );
+        assert_eq!(mcp.problems(), [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn a_token_is_renewed_once_after_each_expiry_and_a_failed_renewal_is_an_outage() {
+    let (place, (server, origin)) = (Place::new().await, hosted().await);
+    server.token.store(1, SeqCst);
+    let issuer = server.clone();
+    let renewed = at(&origin).header("Authorization", "Bearer stale").renewable_token(move || {
+        let token = issuer.token.load(SeqCst);
+        issuer.grants.fetch_add(u32::from(token != 9), SeqCst);
+        async move { if token == 9 { Err("the vault is sealed") } else { Ok(format!("t{token}")) } }
+    });
+    let (mcp, ada) = connect(&place, [renewed]).await;
+    for token in 1..=3 {
+        server.token.store(token, SeqCst);
+        assert_eq!((&*say(&ada, "s.read {}").await, server.grants.load(SeqCst)), ("tea", token));
+    }
+    server.token.store(9, SeqCst);
+    let turn = ada.begin("s.read {}").await.unwrap();
+    until_it_waits(&ada).await;
+    has(mcp.problems().concat(), "the vault is sealed");
+    server.token.store(4, SeqCst);
+    assert_eq!((&*turn.outcome().await.unwrap().text, server.calls.load(SeqCst)), ("tea", 4));
+}
+
+#[tokio::test]
+async fn client_credentials_get_tokens_only_from_the_issuer_that_the_program_names() {
+    let (mut place, (server, origin)) = (Place::new().await, hosted().await);
+    server.token.store(1, SeqCst);
+    let (mcp, _) =
+        connect(&place, [at(&origin).client_credentials("https://login.test", "shop", "sesame")])
+            .await;
+    has(mcp.problems().concat(), "the server names another issuer");
+    place.restart().await;
+    assert_eq!(server.grants.load(SeqCst), 0);
+
+    let (mcp, ada) =
+        connect(&place, [at(&origin).client_credentials(&origin, "shop", "sesame")]).await;
+    assert_eq!(mcp.problems(), [""; 0]);
+    for token in 1..=2 {
+        server.token.store(token, SeqCst);
+        assert_eq!((&*say(&ada, "s.read {}").await, server.grants.load(SeqCst)), ("tea", token));
+    }
+}
+
+#[tokio::test]
+async fn the_pinned_tools_of_a_server_that_is_away_are_offered_and_without_pins_the_outcome_names_them()
+ {
+    let (mut place, (server, origin)) = (Place::new().await, hosted().await);
+    let begin = async |place: &Place, status| {
+        server.refusal.store(status, SeqCst);
+        let mcp =
+            Mcp::start(&place.system, Pins::open(place.path("pins.toml")).unwrap(), [at(&origin)]);
+        let mcp = mcp.await.unwrap();
+        (mcp.clone(), start(place.builder(obedient()).tools(mcp), desk().tools("s.r*")).await.1)
+    };
+    let (mcp, ada) = begin(&place, 503).await;
+    assert_eq!(Vec::from_iter(ada.ask("hello").await.unwrap().unavailable_tools()), ["s.r*"]);
+    server.refusal.store(0, SeqCst);
+    until(async || !mcp.tools().is_empty()).await;
+    place.restart().await;
+
+    let (mcp, ada) = begin(&place, 503).await;
+    assert_eq!(mcp.tools()[0].description, "Reads.");
+    let turn = ada.begin("s.read {}").await.unwrap();
+    until_it_waits(&ada).await;
+    server.refusal.store(0, SeqCst);
+    let outcome = turn.outcome().await.unwrap();
+    assert_eq!((&*outcome.text, &*outcome.warnings), ("tea", &[][..]));
+}
