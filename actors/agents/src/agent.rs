@@ -14,7 +14,7 @@ use crate::text::matches;
 use crate::tool::{FunctionTool, MethodTool};
 use crate::{Action, AgentError, Budget, Resources, Tool, ToolSource};
 
-type Bind = fn(&ServiceManager, &str) -> Arc<dyn ToolSource>;
+pub(crate) type Bind = fn(&ServiceManager, &str) -> Arc<dyn ToolSource>;
 
 /// The definition of an agent kind. Each key has an agent of its own, with its own session.
 ///
@@ -62,6 +62,8 @@ pub struct Agent {
     pub(crate) functions: Vec<FunctionTool>,
     pub(crate) methods: Vec<(String, Bind)>,
     pub(crate) patterns: Vec<String>,
+    /// The patterns from the configuration. Each must match a tool.
+    pub(crate) listed: Vec<String>,
     pub(crate) reaches: BTreeSet<(Action, String)>,
     /// The topics, each with the key of a subscriber.
     pub(crate) subscriptions: BTreeSet<(String, String)>,
@@ -200,7 +202,8 @@ impl Agent {
         self
     }
 
-    /// Offers the matching tools of [`AgentsBuilder::tools`](crate::AgentsBuilder::tools), such as `files.read_*`.
+    /// Offers the matching tools of [`AgentsBuilder::tools`](crate::AgentsBuilder::tools) and
+    /// [`AgentsBuilder::tool`](crate::AgentsBuilder::tool), such as `files.read_*`.
     pub fn tools(mut self, pattern: &str) -> Self {
         self.patterns.push(pattern.into());
         self

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use umbel_trail::{Entry, Trail};
 
 use crate::life::RECOVERY;
@@ -16,6 +17,9 @@ use crate::{
     AgentError, AgentRef, ApprovalRequest, Approver, Policy, PolicyError, StoreError, Verdict,
     restrictions,
 };
+
+/// Time for the status of one agent in a list. It covers a move after a crash.
+const STATUS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The agents of a node. They run until the system shuts down, or until they are [drained](Self::drain) and dropped.
 ///
@@ -140,7 +144,7 @@ impl Agents {
         if !self.0.is_draining.swap(true, Ordering::SeqCst) {
             tokio::spawn(Self(self.0.clone(), None).stop_when_dropped());
         }
-        tokio::time::timeout(deadline, self.finish_steps()).await.is_ok()
+        timeout(deadline, self.finish_steps()).await.is_ok()
     }
 
     async fn stop_when_dropped(self) {
@@ -182,7 +186,7 @@ impl Agents {
         self.0.topics.iter().map(String::as_str)
     }
 
-    /// Returns the audit trail of this node.
+    /// Returns the audit trail of this node, or the one that all replicas of an application share.
     pub fn trail(&self) -> &Trail {
         self.0.trail()
     }
@@ -209,6 +213,27 @@ impl Agents {
     pub(crate) fn roots(&self, names: &[String]) -> Vec<AgentRef> {
         names.iter().filter(|it| !it.contains('~')).filter_map(|it| self.named(it).ok()).collect()
     }
+}
+
+/// Returns the open approvals of all nodes, and the number of agents that have given no status in time.
+///
+/// # Errors
+/// Returns [`AgentError::Interrupted`] if the store cannot list the unfinished turns.
+pub async fn all_approvals(agents: &Agents) -> Result<(Vec<ApprovalRequest>, usize), AgentError> {
+    let Some(router) = &agents.0.router else { return Ok((agents.approvals(), 0)) };
+    let unfinished = agents.unfinished().await.map_err(AgentError::interrupted)?;
+    let open = stream::iter(unfinished).map(|it| async move {
+        match timeout(STATUS_WITHIN, router.status(it.name())).await {
+            Ok(Ok(status)) => Some(status.approvals),
+            why => {
+                tracing::warn!(target: "umbel::agent", agent = it.name(), ?why, "approvals are unknown");
+                None
+            }
+        }
+    });
+    let open: Vec<_> = open.buffered(64).collect().await;
+    let unanswered = open.iter().filter(|it| it.is_none()).count();
+    Ok((open.into_iter().flatten().flatten().collect(), unanswered))
 }
 
 impl std::fmt::Debug for Agents {

@@ -1,22 +1,27 @@
 //! The definitions of agents, and their checks.
 
-mod start;
+pub(crate) mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use schemars::JsonSchema;
 use umbel_actors::System;
 use umbel_actors::storage::Storage;
-use umbel_services::{Service, ServiceHost, ServiceManager};
+use umbel_services::{Method, Service, ServiceHost, ServiceManager};
+use umbel_trail::__private::SharedTrail;
 use umbel_trail::Anchor;
 
+use crate::agent::Bind;
 use crate::builtin::{self, MORE, NOTE};
 use crate::kind::{Kind, Provider, tools_of};
 use crate::pool::Pool;
 use crate::router::Router;
 use crate::sealing::Sealing;
+use crate::text::matches;
+use crate::tool::MethodTool;
 use crate::{
     Action, Agent, Agents, AgentsConfig, Budget, Labels, Model, Policy, PolicyError, Recall,
     Resources, Rules, SessionStore, StartError, ToolSource,
@@ -33,6 +38,7 @@ pub struct AgentsBuilder {
     storage: Option<Arc<dyn Storage>>,
     /// The folder that becomes the storage, unless one is set.
     folder: Option<PathBuf>,
+    shared_trail: Option<SharedTrail>,
     /// The starts of the services that the builder was given.
     hosts: Vec<Box<dyn FnOnce(ServiceManager) -> Hosting + Send + Sync>>,
     store: Option<Arc<dyn SessionStore>>,
@@ -43,6 +49,10 @@ pub struct AgentsBuilder {
     labels: Option<Labels>,
     models: BTreeMap<String, Vec<Arc<dyn Model>>>,
     sources: Vec<Arc<dyn ToolSource>>,
+    /// The methods that kinds select by name, each with its service.
+    methods: Vec<(&'static str, (String, Bind))>,
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    sandboxes: Option<umbel_sandboxes::Sandboxes>,
     places: Vec<(String, Resources)>,
     anchors: Vec<Arc<dyn Anchor>>,
     agents: Vec<Agent>,
@@ -82,6 +92,7 @@ impl AgentsBuilder {
             config: AgentsConfig::default(),
             storage: None,
             folder: None,
+            shared_trail: None,
             hosts: Vec::new(),
             store: None,
             memory: None,
@@ -91,6 +102,9 @@ impl AgentsBuilder {
             labels: None,
             models: BTreeMap::new(),
             sources: Vec::new(),
+            methods: Vec::new(),
+            #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+            sandboxes: None,
             places: Vec::new(),
             anchors: Vec::new(),
             agents: Vec::new(),
@@ -154,7 +168,18 @@ impl AgentsBuilder {
 
     /// Adds tools that kinds select by [`Agent::tools`].
     pub fn tools(mut self, source: impl ToolSource) -> Self {
+        #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+        if let Some(commands) = (&source as &dyn std::any::Any).downcast_ref::<crate::Commands>() {
+            self.sandboxes.get_or_insert_with(|| commands.sandboxes.clone());
+        }
         self.sources.push(Arc::new(source));
+        self
+    }
+
+    /// Adds a method of a service that kinds select by its name: by [`Agent::tools`], or in the
+    /// [configuration](AgentsConfig).
+    pub fn tool<M: Method + JsonSchema>(mut self, service: &str) -> Self {
+        self.methods.push((M::NAME, (service.into(), MethodTool::<M>::source)));
         self
     }
 
@@ -207,6 +232,13 @@ impl AgentsBuilder {
         self.launch(None).await.map(|it| it.detach())
     }
 
+    /// Returns the kinds of the program, and those that only the configuration defines.
+    fn definitions(&self) -> Vec<Agent> {
+        let defined =
+            self.config.kinds.iter().filter(|it| it.1.is_definition() && !self.has_kind(it.0));
+        self.agents.iter().cloned().chain(defined.map(|it| Agent::new(it.0))).collect()
+    }
+
     fn check(&self) -> Result<(), String> {
         if self.agents.is_empty() || self.config.active_max == 0 {
             return Err(
@@ -221,7 +253,7 @@ impl AgentsBuilder {
         }
         if let Some(name) = self.config.kinds.keys().find(|it| !self.has_kind(it)) {
             return Err(format!(
-                "the configuration has the kind {name:?}, which the program does not define"
+                "the configuration has the kind {name:?}, which the program does not define; give it `instructions` to define it there"
             ));
         }
         let mut abouts = self.models.values().flatten().map(|it| it.about());
@@ -282,6 +314,14 @@ impl AgentsBuilder {
         {
             return Err("limits money, but its model has no prices".into());
         }
+        for (name, method) in &self.methods {
+            let is_own = agent.methods.iter().any(|(service, bind)| {
+                bind(&self.services, service).tools().iter().any(|it| it.name == *name)
+            });
+            if !is_own && agent.patterns.iter().any(|it| matches(it, name)) {
+                agent.methods.push(method.clone());
+            }
+        }
         let mut own: Vec<_> = agent
             .methods
             .iter()
@@ -321,7 +361,7 @@ impl AgentsBuilder {
             }
         }
         let shared = if agent.patterns.is_empty() { Vec::new() } else { self.sources.clone() };
-        if shared.is_empty() && !agent.patterns.is_empty() {
+        if shared.is_empty() && self.methods.is_empty() && !agent.patterns.is_empty() {
             return Err("selects tools by name, but there is no source; add one by `tools`".into());
         }
         let kind = Kind { agent, pool, fallback, own, shared };

@@ -37,10 +37,17 @@ pub struct AgentsConfig {
     pub(crate) kinds: BTreeMap<String, KindConfig>,
 }
 
-/// Overrides for the definition of a kind.
+/// Overrides for the definition of a kind. With instructions, they define a kind that the program lacks.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct KindConfig {
+    instructions: Option<String>,
+    model: Option<String>,
+    /// The patterns of further tools.
+    tools: Vec<String>,
+    /// The patterns of the tools whose results get each label.
+    labels: BTreeMap<String, Vec<String>>,
+    sending: Vec<String>,
     tokens: Option<u64>,
     money_micros: Option<u64>,
     calls: Option<u64>,
@@ -124,7 +131,19 @@ impl AgentsConfig {
 }
 
 impl KindConfig {
+    pub(crate) fn is_definition(&self) -> bool {
+        self.instructions.is_some()
+    }
+
     pub(crate) fn apply(&self, agent: &mut Agent) {
+        self.instructions.as_ref().inspect(|it| agent.instructions.clone_from(it));
+        self.model.as_ref().inspect(|it| agent.model.clone_from(it));
+        agent.patterns.extend_from_slice(&self.tools);
+        agent.listed.clone_from(&self.tools);
+        agent.sending.extend_from_slice(&self.sending);
+        for (label, tools) in &self.labels {
+            agent.labels.extend(tools.iter().map(|it| (it.clone(), label.clone())));
+        }
         let Self { tokens, money_micros, calls, time, .. } = *self;
         BudgetConfig { tokens, money_micros, calls, time }.apply(&mut agent.budget);
         self.daily.inspect(|it| it.apply(agent.daily.get_or_insert(Budget::UNLIMITED)));

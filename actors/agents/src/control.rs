@@ -1,10 +1,13 @@
 //! The start, the reload and the stop of a node's agents.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::select;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 use umbel_actors::Supervisor;
@@ -15,6 +18,7 @@ use crate::runtime::Runtime;
 use crate::setup::Setup;
 use crate::shell::parent;
 use crate::spelling::Spelling;
+use crate::store::SessionAnchor;
 use crate::tally::Tally;
 use crate::{Agents, Policy, PolicyError, Sealing, StartError, maintenance};
 
@@ -39,7 +43,7 @@ pub struct Plan {
 
 /// The settings that a reload cannot change.
 pub(crate) struct Fixed {
-    pub(crate) storage: Arc<dyn Storage>,
+    pub(crate) storage: Option<Arc<dyn Storage>>,
     pub(crate) anchors: usize,
     pub(crate) sealing: Option<Sealing>,
 }
@@ -126,6 +130,12 @@ impl Control {
         self.agents.0.pause().await;
     }
 
+    /// Anchors the trail among the sessions, so that its loss is reported. No other trail may have this name.
+    pub fn anchor_in_sessions(&self, trail: &str) {
+        let runtime = &self.agents.0;
+        runtime.trail().add_anchor(SessionAnchor::new(runtime.store.clone(), trail));
+    }
+
     /// Returns whether the supervision tree has ended.
     pub fn has_ended(&self) -> bool {
         self.agents.0.tree.get().is_some_and(|it| it.cell().get_status() >= ActorStatus::Stopping)
@@ -138,8 +148,8 @@ impl Control {
         }
     }
 
-    /// Lets turns run until a time, stops all actors, and closes the trail. Returns a line for each loss.
-    pub async fn stop(&self, until: Instant) -> Vec<String> {
+    /// Lets turns run until a time, saves the sandboxes, stops all actors, and closes the trail. Returns a line for each loss.
+    pub async fn stop(&self, until: Instant, saves_until: Instant) -> Vec<String> {
         let runtime = &self.agents.0;
         let finished = async {
             runtime.pause().await;
@@ -150,9 +160,11 @@ impl Control {
                 runtime.wait_for(|_, _| true).await;
             }
         };
-        let _ = timeout_at(until, finished).await;
+        let halting = runtime.halt_before(until).then(|()| std::future::pending::<()>());
+        let _ = timeout_at(until, select(pin!(finished), pin!(halting))).await;
         runtime.is_draining.store(true, Ordering::SeqCst);
         let mut losses = runtime.cut_off();
+        losses.extend(runtime.save_sandboxes(saves_until).await);
         losses.extend(close(runtime.clone()).await);
         self.stops_at_drop.store(false, Ordering::SeqCst);
         losses
@@ -175,6 +187,20 @@ impl Control {
         for kind in setup.kinds.keys() {
             let tally = || Arc::new(Tally::new(&runtime.system, runtime.store.clone(), kind));
             runtime.enforcer.tallies.lock().entry(kind.clone()).or_insert_with(tally);
+        }
+        #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+        if let Some(router) = runtime.router.as_ref().filter(|_| setup.has_sandboxes()) {
+            let runtime = runtime.clone();
+            let serve = move |request| {
+                let runtime = runtime.clone();
+                let served = async move {
+                    // A reload may have removed the tool.
+                    let sandboxes = runtime.setup().sandboxes.clone();
+                    runtime.sandboxing.serve(sandboxes.as_ref(), request).await
+                };
+                served.boxed()
+            };
+            router.offer_sandboxes(tree, Arc::new(serve)).await?;
         }
         for kind in setup.kinds.keys() {
             if self.parents.lock().insert(kind.clone()) {

@@ -38,6 +38,11 @@ pub(crate) struct Holder {
     pub(crate) place: Option<String>,
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
     pub(crate) needs: crate::Resources,
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    pub(crate) sandboxing: Arc<crate::sandboxing::Sandboxing>,
+    /// True if the session has a result of this tool.
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    pub(crate) has_run: bool,
     /// True if the agent repeats the call with its own back-off.
     pub(crate) is_retry: bool,
     /// True if the turn's prompt is from before a restart, which has forgotten any earlier attempts.

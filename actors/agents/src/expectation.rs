@@ -112,7 +112,7 @@ impl<T: JsonSchema + DeserializeOwned> Expectation<T> {
 }
 
 /// Returns the JSON of an answer. Models put it into a block of Markdown, also between sentences.
-fn unfenced(text: &str) -> &str {
+pub(crate) fn unfenced(text: &str) -> &str {
     let text = text.trim();
     let block = match Vec::from_iter(text.splitn(4, "```"))[..] {
         [_, block, _] if !text.starts_with(['{', '[', '"']) => block,

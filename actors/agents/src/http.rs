@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use umbel_actors::__private::LogThrottle;
 use umbel_http::{Bearer, Problem, Readiness};
 
+use crate::agents::all_approvals;
 use crate::{AgentError, Agents, Event, Prompt, Verdict};
 
 type Name = Path<(String, String)>;
@@ -39,7 +40,6 @@ impl Agents {
     pub fn approval_routes(&self, bearer: Bearer) -> Router {
         self.0.bearers.lock().approvals = Some(bearer.clone());
         self.compare_tokens();
-        let list = async |State(agents): State<Self>| Json(agents.approvals());
         Router::new()
             .route("/approvals", get(list).post(decide))
             .route_layer(bearer)
@@ -89,6 +89,7 @@ async fn talk(
     Json(talk): Json<Talk>,
 ) -> Result<Response, AgentError> {
     let turn = agents.get(&kind, &key)?.begin(Prompt::new(talk.text).id(talk.id)).await?;
+    let turn = turn.of_request();
     let turn = if talk.details { turn.with_details() } else { turn };
     let events = stream::unfold(turn, |mut turn| async {
         let (name, data) = match turn.next().await? {
@@ -128,6 +129,13 @@ async fn forget(
     Path((kind, key)): Name,
 ) -> Result<StatusCode, AgentError> {
     agents.get(&kind, &key)?.forget().await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Lists the approvals of all nodes. A header says how many agents are left out, because they have not answered.
+async fn list(State(agents): State<Agents>) -> Result<Response, AgentError> {
+    let (approvals, unanswered) = all_approvals(&agents).await?;
+    let header = (unanswered > 0).then(|| [("umbel-unanswered-agents", unanswered.to_string())]);
+    Ok((header, Json(approvals)).into_response())
 }
 
 #[derive(Deserialize)]

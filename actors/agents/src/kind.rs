@@ -57,7 +57,13 @@ impl Kind {
             .chain(&self.agent.unawaited)
             .chain(self.agent.needs.iter().map(|it| &it.0));
         let tools = self.tools();
-        let unused = marks.find(|mark| !tools.keys().any(|it| matches(mark, it)));
+        let is_unused = |pattern: &&String| !tools.keys().any(|it| matches(pattern, it));
+        if let Some(pattern) = self.agent.listed.iter().find(is_unused) {
+            return Err(format!(
+                "lists {pattern:?} in the configuration, but there is no such tool"
+            ));
+        }
+        let unused = marks.find(is_unused);
         unused.map_or(Ok(()), |mark| Err(format!("marks {mark:?}, but has no such tool")))
     }
 

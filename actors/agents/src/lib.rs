@@ -91,6 +91,8 @@ mod restrictions;
 mod retry;
 mod router;
 mod runtime;
+#[cfg(all(feature = "sandboxes", target_os = "linux"))]
+mod sandboxing;
 mod schedule;
 mod sealing;
 mod session;
@@ -157,12 +159,14 @@ pub mod __private {
     pub use umbel_config::read_text;
     pub use umbel_trail::__private::digest;
 
+    pub use crate::agents::all_approvals;
     pub use crate::attempt::is_single_attempt;
+    pub use crate::builder::start::with_shared_trail;
     pub use crate::control::{Control, Plan};
     pub use crate::declared::Declared;
     pub use crate::description::{describe, parse};
     pub use crate::expectation::{Expectation, Judged, concluded};
     pub use crate::handle::guest_prefix;
-    pub use crate::router::{Publications, Router};
+    pub use crate::router::{Publications, Router, ServeNode};
     pub use crate::schedule::Schedule;
 }

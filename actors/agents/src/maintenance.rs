@@ -71,7 +71,10 @@ async fn maintain(agents: Agents) {
         }
     };
     let chores = async {
-        join(continue_turns(&agents), sweeps).await;
+        let turns = continue_turns(&agents);
+        #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+        let turns = join(turns, sweep_sandboxes(&agents));
+        join(turns, sweeps).await;
         std::future::pending::<()>().await;
     };
     tokio::select! {
@@ -99,6 +102,20 @@ async fn continue_turns(agents: &Agents) {
     while !left.is_empty() {
         sleep(SECOND).await;
         left = resume(agents, &left).await;
+    }
+}
+
+/// Removes the sandboxes of the agents that were forgotten while this node was away.
+#[cfg(all(feature = "sandboxes", target_os = "linux"))]
+async fn sweep_sandboxes(agents: &Agents) {
+    let sandboxes = agents.0.setup().sandboxes.clone();
+    let Some(sandboxes) = sandboxes.filter(|_| agents.0.router.is_some()) else { return };
+    loop {
+        let swept = agents.0.sandboxing.sweep(&sandboxes).await;
+        if let Err(why) = &swept {
+            tracing::warn!(target: "umbel::agent", %why, "the sandboxes of forgotten agents were not removed");
+        }
+        sleep(if swept.is_ok() { 3600 * SECOND } else { RETRY_AFTER }).await;
     }
 }
 

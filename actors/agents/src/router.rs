@@ -1,10 +1,12 @@
 //! The interface by which a cluster connects the agents of its nodes.
 
+use std::sync::Arc;
+
 use futures_util::stream::BoxStream;
 use serde_json::Value;
-use umbel_actors::Overflow;
+use umbel_actors::{Overflow, SupervisorRef};
 
-use crate::{AgentError, BoxFuture, Prompt, Publication, Verdict};
+use crate::{AgentError, BoxFuture, Prompt, Publication, Status, Verdict};
 
 /// The way to agents on other nodes.
 pub trait Router: Send + Sync + 'static {
@@ -64,9 +66,33 @@ pub trait Router: Send + Sync + 'static {
     /// Starts the actor of an agent on its node.
     fn wake<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, ()>;
 
+    /// Returns the status of an agent, and repeats the request while the agent moves.
+    fn status<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<Status, AgentError>>;
+
+    /// Adds an actor to the tree that passes the requests of other nodes to `serve`, unless it has done so before.
+    fn offer_sandboxes<'a>(
+        &'a self,
+        tree: &'a SupervisorRef,
+        serve: ServeNode,
+    ) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Returns the names of the other nodes that offer sandboxes.
+    fn nodes_with_sandboxes(&self) -> Vec<String>;
+
+    /// Sends a request to the sandboxes of such a node, once. It was not sent after [`AgentError::Stopped`].
+    fn ask_node<'a>(
+        &'a self,
+        node: &'a str,
+        request: Value,
+    ) -> BoxFuture<'a, Result<Value, AgentError>>;
+
     /// Calls [`AgentRef::expire`](crate::AgentRef::expire) on the agent's node.
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>>;
 }
+
+/// The function that answers a request of [`Router::ask_node`].
+pub type ServeNode =
+    Arc<dyn Fn(Value) -> BoxFuture<'static, Result<Value, AgentError>> + Send + Sync>;
 
 /// The messages of a topic, each with the number of those lost so far.
 pub type Publications = BoxStream<'static, (Publication, u64)>;

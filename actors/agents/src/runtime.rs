@@ -38,6 +38,9 @@ pub(crate) struct Runtime {
     pub(crate) unresumed: Mutex<Option<Vec<String>>>,
     pub(crate) is_stopped: AtomicBool,
     pub(crate) is_draining: AtomicBool,
+    pub(crate) halt: watch::Sender<Halt>,
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    pub(crate) sandboxing: Arc<crate::sandboxing::Sandboxing>,
     /// The time until which new turns are left to the next node. `None` unless the agents of a cluster are paused.
     pub(crate) defers_until: Mutex<Option<Instant>>,
     /// Number of relayed turns that callers on this node hold, by the names of their agents.
@@ -50,6 +53,16 @@ pub(crate) struct Runtime {
     #[cfg(feature = "http")]
     pub(crate) bearers: Mutex<Bearers>,
     pub(crate) start: Start,
+}
+
+/// The progress of an end that cannot wait for whole turns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Halt {
+    NotYet,
+    /// The turns have stopped between two steps, and their callers on this node wait no longer.
+    Turns,
+    /// The end is about to close the connections, so no HTTP request waits for any turn.
+    Requests,
 }
 
 /// The latest token of each group of HTTP routes.
@@ -71,8 +84,6 @@ pub(crate) struct Active {
     pub(crate) ended: usize,
     /// The value of `ended` for which a pause waits.
     pub(crate) awaited: usize,
-    /// True if the turn has begun while its node was leaving a cluster.
-    pub(crate) is_late: bool,
     /// True while a tool runs.
     pub(crate) is_calling: bool,
     /// True if a report has named the turn as cut off.
@@ -197,7 +208,6 @@ impl Runtime {
                 setup: setup.clone(),
                 ended: 0,
                 awaited: 0,
-                is_late: false,
                 is_calling: false,
                 is_overdue: false,
             },

@@ -24,11 +24,21 @@ pub(crate) struct Setup {
     pub(crate) places: Arc<Places>,
     pub(crate) place_names: Vec<String>,
     pub(crate) sources: Vec<Arc<dyn ToolSource>>,
+    /// The sandboxes of the tool `run`, if it is among the sources.
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    pub(crate) sandboxes: Option<umbel_sandboxes::Sandboxes>,
     pub(crate) memory: Option<Arc<dyn Recall>>,
     pub(crate) bus: Bus,
 }
 
 impl Setup {
+    pub(crate) fn has_sandboxes(&self) -> bool {
+        #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+        return self.sandboxes.is_some();
+        #[cfg(not(all(feature = "sandboxes", target_os = "linux")))]
+        false
+    }
+
     pub(crate) fn kind(&self, name: &str) -> Result<&Arc<Kind>, AgentError> {
         self.kinds.get(name).ok_or_else(|| AgentError::NoSuchKind {
             kind: name.into(),

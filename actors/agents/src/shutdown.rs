@@ -1,14 +1,17 @@
 //! The wait for running turns at the end of a process or of a module.
+//!
+//! A turn that stops between two steps continues later, so only a tool that is cut off is a loss.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 
 use crate::outage::RECOVERY_OF;
-use crate::runtime::{Active, Runtime};
+use crate::runtime::{Active, Halt, Runtime};
 use crate::turn::delegate_of;
 use crate::{BoxFuture, State};
 
@@ -22,20 +25,76 @@ type Actors = BTreeMap<Arc<str>, Active>;
 impl Staged for Runtime {
     fn stages(&self) -> &'static [Stage] {
         // Without modules, a shutdown interrupts turns at once, unless the program drains them.
-        if self.system.views().iter().any(|it| it.0 == "modules") { &[Stage::Work] } else { &[] }
+        if self.has_modules() {
+            &[Stage::Requests, Stage::Work]
+        } else if self.router.is_some() && self.setup().has_sandboxes() {
+            &[Stage::Requests]
+        } else {
+            &[]
+        }
     }
 
-    fn stop(self: Arc<Self>, _: Stage, deadline: Deadline) -> BoxFuture<'static, Vec<String>> {
+    fn stop(self: Arc<Self>, stage: Stage, deadline: Deadline) -> BoxFuture<'static, Vec<String>> {
         Box::pin(async move {
-            match timeout_at(deadline.work, self.pause()).await {
+            if !self.has_modules() {
+                return self.save_sandboxes(deadline.work).await;
+            }
+            if stage == Stage::Requests {
+                // A request may wait for a turn, so this cannot wait for its own stage.
+                tokio::spawn(async move {
+                    tokio::select! {
+                        biased;
+                        () = self.system.stopped() => {}
+                        () = self.halt_before(deadline.work) => {}
+                    }
+                });
+                return Vec::new();
+            }
+            let mut losses = match timeout_at(deadline.work, self.pause()).await {
                 Ok(()) => Vec::new(),
                 Err(_) => self.cut_off(),
+            };
+            // The agents of a module do this when they stop.
+            if !self.is_relayed {
+                losses.extend(self.save_sandboxes(deadline.hooks).await);
             }
+            losses
         })
     }
 }
 
 impl Runtime {
+    fn has_modules(&self) -> bool {
+        self.system.views().iter().any(|it| it.0 == "modules")
+    }
+
+    /// Begins no step after half of the time, so that the running ones end before `until`.
+    pub(crate) async fn halt_before(&self, until: Instant) {
+        let left = until.saturating_duration_since(Instant::now());
+        // A stream needs a moment to send its last event.
+        let last = until - left / 10;
+        sleep(left / 2).await;
+        self.is_draining.store(true, Ordering::SeqCst);
+        let _ = timeout_at(last, self.wait_for(|_, _| true)).await;
+        self.halt.send_modify(|halt| *halt = Halt::Turns.max(*halt));
+        sleep_until(last).await;
+        self.halt.send_replace(Halt::Requests);
+    }
+
+    /// Leaves the files of this node's sandboxes to the next node. Returns a line if any is lost.
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    pub(crate) async fn save_sandboxes(&self, until: Instant) -> Vec<String> {
+        let setup = self.setup();
+        let Some(sandboxes) = &setup.sandboxes else { return Vec::new() };
+        let loss = self.sandboxing.leave(sandboxes, |kind| setup.kinds.contains_key(kind), until);
+        Vec::from_iter(loss.await.map(|why| format!("{} ({why})", self.name)))
+    }
+
+    #[cfg(not(all(feature = "sandboxes", target_os = "linux")))]
+    pub(crate) async fn save_sandboxes(&self, _: Instant) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns whether an end can leave turns to another node. The last node ends as one without a cluster.
     pub(crate) fn has_next_node(&self) -> bool {
         self.relay().is_some_and(|it| it.has_peers())
@@ -83,42 +142,24 @@ impl Runtime {
     }
 
     fn is_busy(&self, is_selected: impl Fn(&str, &Active) -> bool) -> bool {
+        // The next node, or the next start, repeats a call of a model.
+        let is_halted = *self.halt.borrow() >= Halt::Turns;
         let actors = self.active.lock();
-        actors
-            .iter()
-            .any(|(name, it)| !it.is_overdue && is_selected(name, it) && works(&actors, name))
+        actors.iter().any(|(name, it)| {
+            let has_step = if is_halted { it.is_calling } else { works(&actors, name) };
+            !it.is_overdue && has_step && is_selected(name, it)
+        })
     }
 
-    /// Returns a line for each kind with unfinished turns that no earlier call has reported.
+    /// Returns a line for each kind with running tools that no earlier call has reported.
     pub(crate) fn cut_off(&self) -> Vec<String> {
-        let has_next_node = self.has_next_node();
         let mut actors = self.active.lock();
-        // In a cluster, another node continues a turn that has stopped between two steps.
-        let is_left = |it: &Active| {
-            self.router.is_none()
-                && it.status.state == State::Running
-                && it.status.waits_for.iter().all(|step| step.starts_with(RECOVERY_OF))
-        };
-        // A turn that has begun during the end only moves, unless the stop interrupts its tool.
-        for it in actors.values_mut().filter(|it| it.is_late) {
-            it.awaited = 0;
-        }
-        let is_loss = |it: &Active| {
-            !has_next_node || it.ended < it.awaited || (it.is_calling && self.is_closing())
-        };
-        let are_cut: Vec<_> = actors
-            .iter()
-            .map(|(name, it)| {
-                !it.is_overdue && is_loss(it) && (is_left(it) || works(&actors, name))
-            })
-            .collect();
         let mut turns = BTreeMap::<_, usize>::new();
-        for ((name, agent), _) in actors.iter_mut().zip(are_cut).filter(|it| it.1) {
+        for (name, agent) in actors.iter_mut().filter(|it| it.1.is_calling && !it.1.is_overdue) {
             agent.is_overdue = true;
             *turns.entry(name.split('/').next().unwrap_or_default()).or_default() +=
                 agent.status.open_turns;
         }
-        turns.retain(|_, turns| *turns > 0);
         let line = |(kind, turns)| {
             format!("{}/{kind} (turns that were cut off, and continue later: {turns})", self.name)
         };

@@ -1,5 +1,6 @@
 //! Stores for the sessions of agents, and for their long-term memory.
 
+mod anchor;
 mod file_sessions;
 mod grant;
 mod marks;
@@ -9,6 +10,7 @@ use thiserror::Error;
 use umbel_actors::storage::{JournalError, StorageError};
 use umbel_derive::DebugAsDisplay;
 
+pub(crate) use self::anchor::SessionAnchor;
 pub use self::file_sessions::FileSessions;
 pub use self::grant::Grant;
 pub(crate) use self::memory::space_of;

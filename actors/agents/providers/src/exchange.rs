@@ -49,6 +49,10 @@ pub(crate) async fn exchange<A: Api>(
     }
 }
 
+/// The parts of the finish reasons after which a repetition may succeed. Any other one would only cost more requests.
+const PASSING: [&str; 7] =
+    ["error", "abort", "cancel", "malformed", "unexpected", "insufficient", "\"other\""];
+
 fn answer(
     response: CompletionResponse,
     opaque: &str,
@@ -62,7 +66,13 @@ fn answer(
         Some(FinishReason::Other(reason)) if reason.contains("RECITATION") => Finish::Refused,
         Some(other) => {
             let reason = format!("{other:?}");
-            return Err(progress.aborted(format!("the finish reason is {reason:.60}")));
+            let text = format!("the finish reason is {reason:.60}");
+            let may_pass = PASSING.iter().any(|it| reason.to_lowercase().contains(it));
+            return Err(if may_pass {
+                progress.aborted(text)
+            } else {
+                ModelError::Unreadable(text)
+            });
         }
     };
     let input = response.usage.input_tokens.filter(|it| *it > 0);

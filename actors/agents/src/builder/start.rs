@@ -6,7 +6,7 @@ use std::sync::{Arc, Once, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use umbel_actors::storage::{DirStorage, Storage};
-use umbel_trail::__private::tree;
+use umbel_trail::__private::{SharedTrail, open_shared, tree};
 use umbel_trail::{Entry, FolderAnchor, Trail, TrailOptions};
 
 use super::AgentsBuilder;
@@ -15,11 +15,16 @@ use crate::control::{Control, Fixed, Plan};
 use crate::enforcer::Enforcer;
 use crate::places::Places;
 use crate::pool::Pool;
-use crate::runtime::Runtime;
+use crate::runtime::{Halt, Runtime};
 use crate::setup::Setup;
 use crate::shell::parent;
 use crate::spelling::Spelling;
 use crate::{BoxFuture, FileSessions, Sealing, StartError, StoreError, maintenance, restrictions};
+
+/// Keeps the trail in a store that all nodes share. With a store of sessions, the agents then need no storage.
+pub fn with_shared_trail(builder: AgentsBuilder, trail: SharedTrail) -> AgentsBuilder {
+    AgentsBuilder { shared_trail: Some(trail), ..builder }
+}
 
 #[doc(hidden)]
 impl AgentsBuilder {
@@ -40,7 +45,7 @@ impl AgentsBuilder {
 
     /// Returns the names of the kinds.
     pub fn kinds(&self) -> Vec<String> {
-        self.agents.iter().map(|it| it.name.clone()).collect()
+        self.definitions().into_iter().map(|it| it.name).collect()
     }
 
     /// Starts the runtime. That of a module leaves [`Control::check`] and [`Control::serve`] to the caller.
@@ -48,6 +53,7 @@ impl AgentsBuilder {
     /// The future is in a box, so that it is compiled here and not in each program that awaits it.
     pub fn launch(mut self, module: Option<&str>) -> BoxFuture<'_, Result<Control, StartError>> {
         Box::pin(async move {
+            self.agents = self.definitions();
             self.check().map_err(StartError::Invalid)?;
             if let Some(folder) = self.folder.take().filter(|_| self.storage.is_none()) {
                 let opened = DirStorage::open(folder).await.map_err(StoreError::from)?;
@@ -56,10 +62,14 @@ impl AgentsBuilder {
             for host in std::mem::take(&mut self.hosts) {
                 host(self.services.clone()).await.map_err(StartError::Invalid)?;
             }
-            let storage = self
-                .storage
-                .clone()
-                .ok_or_else(|| StartError::Invalid("no storage is set; call `storage`".into()))?;
+            let (storage, shared_trail) = (self.storage.clone(), self.shared_trail.take());
+            let required = || {
+                let missing = || StartError::Invalid("no storage is set; call `storage`".into());
+                storage.clone().ok_or_else(missing)
+            };
+            if shared_trail.is_none() {
+                required()?;
+            }
             let Plan { setup, policy, spelling } = self.plan(None)?;
             if module.is_none() {
                 setup.find_services().await?;
@@ -72,22 +82,25 @@ impl AgentsBuilder {
                 )));
             }
             let fixed = Fixed { storage: storage.clone(), anchors: anchors.len(), sealing };
-            anchors.push(Arc::new(FolderAnchor(storage.clone())));
+            anchors.extend(storage.clone().map(|it| Arc::new(FolderAnchor(it)) as _));
             let options =
                 TrailOptions { anchors, keep: setup.config.trail_keep, ..TrailOptions::default() };
             // The trail opens first, so that refused agents never touch the sessions of running ones.
-            let trail = Trail::open_unsupervised(&system, storage.clone(), options).await?;
+            let trail = match shared_trail {
+                Some(shared) => open_shared(&system, shared, options).await?,
+                None => Trail::open_unsupervised(&system, required()?, options).await?,
+            };
             let opened = async {
                 let store = match store {
                     Some(store) => store,
-                    None => Arc::new(FileSessions::new(storage).await?),
+                    None => Arc::new(FileSessions::new(required()?).await?),
                 };
                 let busy = if router.is_none() && module.is_none() {
                     store.busy().await?
                 } else {
                     Vec::new()
                 };
-                Ok::<_, StoreError>((store, busy))
+                Ok::<_, StartError>((store, busy))
             };
             let opened = opened.await;
             if opened.is_err() {
@@ -97,6 +110,12 @@ impl AgentsBuilder {
             trail.append(Entry::new("start", system.name(), "done"))?;
             let tree = tree(&trail, &module.map_or("agents".into(), |it| format!("agents/{it}")));
             let runtime = Arc::new(Runtime {
+                #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+                sandboxing: Arc::new(crate::sandboxing::Sandboxing::new(
+                    system.clone(),
+                    store.clone(),
+                    router.clone(),
+                )),
                 system,
                 name: tree.name().into(),
                 tree: OnceLock::new(),
@@ -113,6 +132,7 @@ impl AgentsBuilder {
                 unresumed: Mutex::default(),
                 is_stopped: false.into(),
                 is_draining: false.into(),
+                halt: watch::Sender::new(Halt::NotYet),
                 defers_until: Mutex::default(),
                 callers: Mutex::default(),
                 policy_error: Mutex::default(),
@@ -138,8 +158,9 @@ impl AgentsBuilder {
     pub fn plan_for(mut self, running: &Control) -> Result<Plan, StartError> {
         let (runtime, fixed) = (&running.agents().0, &running.fixed);
         let former = runtime.setup();
+        let is_fixed = |new| fixed.storage.as_ref().is_some_and(|it| Arc::ptr_eq(it, new));
         let changes = [
-            ("storage", self.storage.as_ref().is_some_and(|it| !Arc::ptr_eq(it, &fixed.storage))),
+            ("storage", !self.storage.as_ref().is_none_or(is_fixed)),
             ("anchor", self.anchors.len() != fixed.anchors),
             (
                 "sealed",
@@ -154,6 +175,7 @@ impl AgentsBuilder {
         }
         self.store = Some(runtime.store.clone());
         self.router = runtime.router.clone();
+        self.agents = self.definitions();
         self.check().map_err(StartError::Invalid)?;
         self.plan(Some(&former))
     }
@@ -203,6 +225,8 @@ impl AgentsBuilder {
             places,
             place_names,
             sources: self.sources.clone(),
+            #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+            sandboxes: self.sandboxes.clone(),
             memory: self.memory.clone(),
             bus,
         });

@@ -7,8 +7,9 @@ use tokio::sync::watch;
 
 use super::relay::Replica;
 use super::{AgentRef, Approval};
-use crate::feed::{Progress, is_closed};
+use crate::feed::{Feed, Progress, is_closed};
 use crate::mail::{Mail, Request, Response};
+use crate::runtime::Halt;
 use crate::{AgentError, Outcome, ToolCall, Usage};
 
 /// The events of a turn. Dropping it cancels the turn, unless the prompt has an [id](crate::Prompt::id).
@@ -20,6 +21,8 @@ pub struct Turn {
     guard: Guard,
     /// The source of the events, if the agent may be on another node.
     replica: Option<Box<Replica>>,
+    /// True if an HTTP request waits for the turn.
+    is_request: bool,
 }
 
 /// An event of a [`Turn`]. The *details* appear only after [`Turn::with_details`].
@@ -112,7 +115,21 @@ impl Turn {
             unreachable!("a response fits its request")
         };
         let replica = relayed.map(|id| Box::new(Replica::new(id, feed.clone())));
-        Ok(Self { events: feed.subscribe(), read: 0, has_details: false, guard, replica })
+        Ok(Self {
+            events: feed.subscribe(),
+            read: 0,
+            has_details: false,
+            guard,
+            replica,
+            is_request: false,
+        })
+    }
+
+    /// Marks the turn as one that an HTTP request waits for. A shutdown interrupts it before it closes the connection.
+    #[cfg(feature = "http")]
+    pub(crate) fn of_request(mut self) -> Self {
+        self.is_request = true;
+        self
     }
 
     /// Adds the events for a user interface: reasoning, tokens, outages, and calls with their arguments and results.
@@ -130,12 +147,10 @@ impl Turn {
         loop {
             let read = self.read;
             let is_ready = |events: &[Progress]| events.len() > read || is_closed(events);
-            while let Some(replica) = &mut self.replica
-                && !is_ready(&self.events.borrow())
-            {
-                Box::pin(replica.fetch(&self.guard.0)).await;
+            if !is_ready(&self.events.borrow()) {
+                Box::pin(self.wait_for(is_ready, Wanted::Events)).await;
             }
-            let event = self.events.wait_for(|it| is_ready(it)).await.ok()?.get(read)?.clone();
+            let event = self.events.borrow().get(self.read)?.clone();
             self.read += 1;
             return Some(match event {
                 _ if event.is_detail() && !has_details => continue,
@@ -171,13 +186,8 @@ impl Turn {
     /// # Errors
     /// Returns [`AgentError::Interrupted`] if the agent has stopped or failed before the turn ended.
     pub async fn outcome(mut self) -> Result<Outcome, AgentError> {
-        while let Some(replica) = &mut self.replica
-            && !is_closed(&self.events.borrow())
-        {
-            Box::pin(replica.fetch_end(&self.guard.0)).await;
-        }
-        let last =
-            self.events.wait_for(|it| is_closed(it)).await.ok().and_then(|it| it.last().cloned());
+        Box::pin(self.wait_for(is_closed, Wanted::End)).await;
+        let last = self.events.borrow().last().cloned();
         match last {
             Some(Progress::Ended(outcome)) => {
                 self.detach();
@@ -192,6 +202,50 @@ impl Turn {
     pub fn detach(mut self) {
         self.guard.1 = None;
     }
+
+    /// Waits until the events are ready, or none can follow. A halt replaces them by an interruption.
+    async fn wait_for(&mut self, is_ready: impl Fn(&[Progress]) -> bool, wanted: Wanted) {
+        let (agent, events, replica) = (&self.guard.0, &mut self.events, &mut self.replica);
+        let ready = async move {
+            while let Some(replica) = replica
+                && !is_ready(&events.borrow())
+            {
+                match wanted {
+                    Wanted::Events => replica.fetch(agent).await,
+                    Wanted::End => replica.fetch_end(agent).await,
+                }
+            }
+            drop(events.wait_for(|it| is_ready(it)).await);
+        };
+        tokio::select! {
+            biased;
+            () = ready => return,
+            () = halted(agent, self.is_request), if agent.handle.is_some() => {}
+        }
+        let feed = Feed::default();
+        feed.push(Progress::Interrupted(
+            "its node is stopping, and the turn continues later".into(),
+        ));
+        // A cancellation could leave a running tool without an outcome.
+        (self.events, self.read, self.replica, self.guard.1) = (feed.subscribe(), 0, None, None);
+    }
+}
+
+/// The events that a caller fetches from another node.
+#[derive(Clone, Copy)]
+enum Wanted {
+    Events,
+    End,
+}
+
+/// Returns when the end of this node would wait in vain for a caller of the agent.
+async fn halted(agent: &AgentRef, is_request: bool) {
+    let mut halt = agent.runtime.halt.subscribe();
+    drop(halt.wait_for(|it| *it >= Halt::Turns).await);
+    if agent.runtime.active.lock().get(agent.name()).is_some_and(|it| it.status.open_turns > 0) {
+        return;
+    }
+    drop(halt.wait_for(|it| is_request && *it >= Halt::Requests).await);
 }
 
 impl fmt::Debug for Turn {

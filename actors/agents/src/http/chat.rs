@@ -78,10 +78,13 @@ async fn complete(
     let number = headers.get("x-stainless-retry-count").filter(|_| id.is_empty());
     let has_tools = !agent.kind.own.is_empty() || !agent.kind.agent.patterns.is_empty();
     let prompt = chat.prompt(!agent.is_single_turn()).map_err(Failure::invalid)?.id(id);
+    let is_json = prompt.schema.is_some();
     let (created, form) = (agents.0.system.clock().now().as_secs(), chat.form());
     let head = json!({ "id": random, "created": created, "model": chat.model });
     drop(chat);
-    let work = async move { answer::of(agent.begin(prompt).await?, head, form).await };
+    let work = async move {
+        answer::of(agent.begin(prompt).await?.of_request(), head, form, is_json).await
+    };
     let work = work.map(IntoResponse::into_response).boxed();
     let Some(number) = number else { return Ok(work.await) };
 

@@ -123,6 +123,12 @@ impl Work {
                     place: None,
                     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
                     needs: self.agent.kind.agent.needs_of(&tool).unwrap_or_default(),
+                    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+                    sandboxing: self.agent.runtime.sandboxing.clone(),
+                    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+                    has_run: self.session.items.iter().flat_map(Item::calls).any(|it| {
+                        it.request.name == tool.name && it.result.is_some() && !it.has_failed
+                    }),
                     is_retry: self.outages.failures(at) > 0,
                     is_resumed: self
                         .session

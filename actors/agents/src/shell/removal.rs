@@ -62,12 +62,19 @@ impl Shell {
         for record in copies.iter().flatten() {
             ids.extend(record.strip_prefix(ID_FORMAT).map(String::from));
         }
+        let has_copies = copies != Ok(Vec::new());
         for id in &ids {
+            #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+            if has_copies {
+                let (runtime, sandboxes) =
+                    (&self.agent.runtime, self.agent.setup.sandboxes.as_ref());
+                runtime.sandboxing.forget(sandboxes, id).await.map_err(StoreError::Failed)?;
+            }
             for source in &self.agent.kind.shared {
                 source.forget(id).await.map_err(StoreError::Failed)?;
             }
         }
-        if copies != Ok(Vec::new()) {
+        if has_copies {
             self.agent.remove_journal(&copy).await?;
         }
         self.agent.remove_journal(self.agent.name()).await?;

@@ -22,8 +22,11 @@ impl Work {
         let call = self.session.calls()[at].clone();
         let fields = call.started.unwrap_or_default().redact;
         let hide = |text: String| redact(clip(&text, RESULT_BYTES_MAX), &fields);
+        let warnings = result.as_ref().map(|it| it.warnings.clone()).unwrap_or_default();
         if self.delegate(at).is_some() {
-            self.charge_delegate(result.as_ref().map(|it| it.warnings.clone()).unwrap_or_default());
+            self.charge_delegate(warnings);
+        } else {
+            warnings.into_iter().for_each(|it| self.change(Change::warning(it)));
         }
         let decision = result.as_ref().err().map_or("done", ToolError::decision);
         let result = match result {

@@ -38,6 +38,22 @@ impl Work {
         may_run.then(|| kind.shared.iter().find_map(|it| it.outage(name, None)))?
     }
 
+    /// Begins the next turn. Its outcome names the tools that the model cannot be offered, because their source is away.
+    pub(super) fn begin_turn(&mut self) {
+        self.change(Change::Began);
+        let kind = self.agent.kind.clone();
+        if kind.has_all_tools() {
+            return;
+        }
+        let tools = kind.tools();
+        for pattern in &kind.agent.patterns {
+            let is_away = kind.shared.iter().any(|it| it.outage(pattern, None).is_some());
+            if is_away && !tools.keys().any(|it| matches(pattern, it)) {
+                self.change(Change::warning(given_up(pattern)));
+            }
+        }
+    }
+
     /// Repeats a call whose attempt has failed, or passes the error on.
     pub(super) fn missed(&mut self, at: usize, Miss { why, took, is_in_doubt }: Miss) {
         let call = &self.session.calls()[at];

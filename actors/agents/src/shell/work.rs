@@ -165,9 +165,9 @@ impl Work {
                         self.is_deferred = true;
                         break;
                     }
-                    runtime.update(name, |it| it.is_late = runtime.system.is_ending());
-                    self.change(Change::Began);
+                    self.begin_turn();
                 }
+                Next::Change(Change::Began) => self.begin_turn(),
                 Next::Change(change) => self.change(change),
                 Next::Recall => self.recall().await,
                 Next::Model => self.think(),

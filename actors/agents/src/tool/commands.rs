@@ -6,22 +6,25 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use umbel_sandboxes::{
-    Bandwidth, Command, Create, Level, Network, SandboxError, SandboxRef, Sandboxes, Template,
+    Bandwidth, Create, Level, Network, SandboxError, SandboxRef, Sandboxes, Template,
 };
 
 use crate::description::describe;
-use crate::output::as_json;
+use crate::enforcer::Holder;
+use crate::sandboxing::{Found, Located, Need, owner};
 use crate::{
-    Action, BoxFuture, PRIVATE, Permit, Resources, Tool, ToolError, ToolResult, ToolSource,
-    UNTRUSTED,
+    Action, BoxFuture, PRIVATE, Permit, Resources, Tool, ToolError, ToolOutput, ToolResult,
+    ToolSource, UNTRUSTED,
 };
 
 /// The tool `run`, with [`Action::Run`]. Each agent gets a sandbox of its own, with the limits of its template.
+///
+/// In a cluster, a command runs on the node that has the sandbox, and the files outlast a planned leave of that node.
+/// If they are lost, the model and [`Outcome::warnings`](crate::Outcome::warnings) say so.
 pub struct Commands {
-    sandboxes: Sandboxes,
+    pub(crate) sandboxes: Sandboxes,
     templates: Vec<(u8, String, Risk)>,
     tool: Arc<Tool>,
-    creating: tokio::sync::Mutex<()>,
 }
 
 /// The dangers of a command.
@@ -78,12 +81,7 @@ impl Commands {
                 Risk { untrusted_code: true, files: true, network, ..Risk::default() },
             ));
         }
-        Ok(Self {
-            sandboxes: sandboxes.by("agents"),
-            templates: known,
-            tool: Arc::new(tool),
-            creating: tokio::sync::Mutex::default(),
-        })
+        Ok(Self { sandboxes: sandboxes.by("agents"), templates: known, tool: Arc::new(tool) })
     }
 
     /// Returns the limits that a booking sets. A sandbox without a network needs none for that.
@@ -138,14 +136,12 @@ impl Commands {
     }
 
     /// Returns whether a sandbox is as safe as a template. One from before a restart may have an older template.
-    fn fits(&self, sandbox: &str, at: usize) -> bool {
+    fn fits(&self, own: &Template, at: usize) -> bool {
         let (tier, name, risk) = &self.templates[at];
         let level = self.sandboxes.templates().get(name).unwrap_or_default().isolation;
-        self.sandboxes.template_of(sandbox).is_some_and(|own| {
-            tier_of(&own) >= *tier
-                && own.isolation >= level
-                && (risk.network || own.network == Network::None)
-        })
+        tier_of(own) >= *tier
+            && own.isolation >= level
+            && (risk.network || own.network == Network::None)
     }
 }
 
@@ -176,34 +172,43 @@ impl ToolSource for Commands {
                 )
             })?;
             let booked = self.booked(at, permit.holder.needs);
-            let (owner, creating) =
-                (format!("{}-{at}", permit.agent_id()), self.creating.lock().await);
-            let sandbox = match self.sandboxes.of_agent(&owner).filter(|it| self.fits(it.id(), at))
-            {
-                Some(sandbox) => Ok(sandbox),
-                None => self.create(&owner, at, booked).await,
+            let Holder { agent, agent_id, sandboxing, has_run, .. } = &permit.holder;
+            let kind = agent.split('/').next().unwrap_or_default();
+            let (need, owner) =
+                (Need { kind, agent_id, at, has_run: *has_run }, owner(agent_id, at));
+            let create = async {
+                let created = self.create(&owner, at, booked).await;
+                created.map_err(|why| ToolError::NotExecuted(why.to_string()))
             };
-            drop(creating);
-            let sandbox = sandbox.map_err(|why| ToolError::NotExecuted(why.to_string()))?;
-            if self
-                .sandboxes
-                .template_of(sandbox.id())
-                .is_some_and(|it| !it.bandwidth.is_within(booked))
-            {
-                tracing::warn!(target: "umbel::agent", sandbox = sandbox.id(), "the booked bandwidth is not enforced: set `bandwidth` in the template, and terminate this sandbox");
+            let fits = |it: &Found| self.fits(&it.template, at);
+            let Located { found, loss } =
+                sandboxing.locate(&self.sandboxes, &need, fits, create).await?;
+            if !found.template.bandwidth.is_within(booked) {
+                tracing::warn!(target: "umbel::agent", sandbox = found.id, "the booked bandwidth is not enforced: set `bandwidth` in the template, and terminate this sandbox");
             }
-            // The sandboxes log arguments, and that log cannot forget. So the command is in the input.
-            let command = Command::new(["sh", "-c", "eval \"$(cat)\""])
-                .stdin(command)
-                .timeout(Duration::from_secs(60));
-            as_json(&sandbox.run(command).await.map_err(|why| ToolError::Unknown(why.to_string()))?)
+            let Some(why) = loss else {
+                return sandboxing
+                    .run(&self.sandboxes, &owner, &found, command, None)
+                    .await
+                    .map(Into::into);
+            };
+            tracing::warn!(target: "umbel::agent", kind, why, "an agent has lost the files of its sandbox");
+            let warning = format!("the earlier files of the sandbox are lost, because {why}");
+            match sandboxing.run(&self.sandboxes, &owner, &found, command, Some(&warning)).await {
+                Ok(text) => Ok(ToolOutput { warnings: vec![warning], ..text.into() }),
+                // A repetition would not know of the loss.
+                Err(ToolError::NotExecuted(_)) => Err(ToolError::NotExecuted(warning)),
+                Err(ToolError::Failed(why) | ToolError::Unknown(why)) => {
+                    Err(ToolError::Unknown(format!("{warning}; then: {why}")))
+                }
+            }
         })
     }
 
     fn forget<'a>(&'a self, agent_id: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             for at in 0..self.templates.len() {
-                let (owner, mut ended) = (format!("{agent_id}-{at}"), String::new());
+                let (owner, mut ended) = (owner(agent_id, at), String::new());
                 while let Some(sandbox) =
                     self.sandboxes.of_agent(&owner).filter(|it| it.id() != ended)
                 {

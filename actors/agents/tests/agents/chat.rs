@@ -401,3 +401,31 @@ async fn a_refused_image_in_the_history_of_a_guest_fails_no_later_turn() {
         assert_eq!(answer["outcome"]["text"], "AQ==", "{answer}");
     }
 }
+
+#[tokio::test]
+async fn with_a_response_format_the_model_gets_the_schema_and_the_caller_only_json() {
+    let call = Answer { text: "Wait.".into(), ..Answer::call("pay", r#"{"cents": 5}"#) };
+    let answer = |it: &ModelRequest| {
+        has(json!(it.messages), "answer with JSON alone");
+        Ok(Answer::text("```json\n{\"paid\": 5}\n```"))
+    };
+    let model = Script::new().when("prose", Script::new().says("No.")).answers(call).then(answer);
+    let place = Place::new().await;
+    let (_agents, url) = serve(&place, model).await;
+    let format = |format: Value| client(&url, "desk").parameter("response_format", format);
+    let schema = |schema| json!({ "type": "json_schema", "json_schema": { "name": "receipt", "schema": schema } });
+    let receipt =
+        schema(json!({ "type": "object", "properties": { "paid": { "type": "integer" } } }));
+    for (wanted, is_streamed) in
+        [(receipt.clone(), true), (json!({ "type": "json_object" }), false)]
+    {
+        let pieces = chat(format(wanted).parameter("stream", is_streamed), &["one"]).await.unwrap();
+        assert_eq!(pieces.concat(), r#"{"paid": 5}"#);
+    }
+    has(
+        chat(format(receipt).parameter("stream", false), &["prose"]).await.unwrap_err(),
+        "is not JSON",
+    );
+    has(chat(format(schema(json!("text"))), &["one"]).await.unwrap_err(), "must be an object");
+    assert_eq!(place.paid(), [5, 5]);
+}

@@ -248,3 +248,29 @@ async fn the_approval_of_a_call_says_that_an_equal_one_may_have_run() {
         format!("{}; an equal call may already have taken effect", first.reason)
     );
 }
+
+#[tokio::test]
+async fn the_configuration_defines_a_kind_with_its_instructions_model_tools_and_limits() {
+    let mut place = Place::new().await;
+    let start = async |place: &Place, keys: &str| {
+        std::fs::write(place.path("agents.toml"), format!("[agents.kinds.clerk]\n{keys}")).unwrap();
+        let config = AgentsConfig::read(place.path("agents.toml")).unwrap();
+        let builder = place.builder(Script::new().says("wrong")).named_model("small", obedient());
+        builder.tool::<Pay>("shop").tool::<Echo>("shop").config(config).start().await
+    };
+    has(start(&place, "tools = ['pay']").await.unwrap_err(), "no agent can run");
+    let clerk =
+        "instructions = 'You pay.'\nmodel = 'small'\ntokens = 5000\nlabels.private = ['pay']\n";
+    has(
+        start(&place, &format!("{clerk}tools = ['pay', 'ehco']")).await.unwrap_err(),
+        "lists \"ehco\"",
+    );
+    place.restart().await;
+
+    let agents = start(&place, &format!("{clerk}tools = ['pay']")).await.unwrap();
+    let ada = agents.get("clerk", "ada").unwrap();
+    let outcome = ada.ask(r#"pay {"cents": 5}"#).await.unwrap();
+    assert_eq!((&*outcome.text, outcome.labels.contains(PRIVATE)), ("paid 5", true));
+    has(say(&ada, r#"echo {"text": "x", "times": 1}"#).await, "there is no tool");
+    assert_eq!(ada.ask("x".repeat(100_000)).await.unwrap().end, End::OutOfBudget(Limit::Tokens));
+}

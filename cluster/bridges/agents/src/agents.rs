@@ -1,15 +1,13 @@
 //! The way to agents on any node.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use umbel_actors::Overflow;
-use umbel_agents::__private::{Control, Router};
+use umbel_agents::__private::{Control, Router, all_approvals};
 use umbel_agents::__private::{Expectation, Judged, concluded};
 use umbel_agents::schemars::JsonSchema;
 use umbel_agents::trail::Trail;
@@ -23,11 +21,9 @@ use umbel_ownership::__private::{Declaration, withdraw_entities};
 use umbel_ownership::{EntityOptions, Ownership, OwnershipError};
 
 use crate::envelope::Keyring;
-use crate::seat::{Host, Order, SEATS, Seat};
+use crate::inbox::Order;
+use crate::seat::{Host, SEATS, Seat};
 use crate::seats::{Seats, root_of};
-
-/// Time for the status of one agent in a list. It covers a move after a crash.
-const STATUS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Number of shards of the seats. Nodes of all releases must agree on it.
 const SHARDS: u16 = 256;
@@ -100,18 +96,7 @@ impl ClusterAgents {
     /// # Errors
     /// Returns [`AgentError::Interrupted`] if the store cannot list the unfinished turns.
     pub async fn approvals(&self) -> Result<Vec<ApprovalRequest>, AgentError> {
-        let agents = self.local.unfinished().await;
-        let agents = agents.map_err(|why| AgentError::Interrupted(why.to_string()))?;
-        let open = stream::iter(agents).map(|it| async move {
-            match timeout(STATUS_WITHIN, self.seats.repeated::<Status>(it.name(), &Order::Status)).await {
-                Ok(Ok(status)) => status.approvals,
-                why => {
-                    tracing::warn!(target: "umbel::agent", agent = it.name(), ?why, "approvals are unknown");
-                    Vec::new()
-                }
-            }
-        });
-        Ok(open.buffered(64).concat().await)
+        Ok(all_approvals(&self.local).await?.0)
     }
 
     /// Decides an approval of any node.
@@ -173,7 +158,8 @@ impl Membership {
         module: Option<&str>,
     ) -> Result<(Control, Self), ClusterError> {
         let keyring = Arc::new(Keyring::new(builder.sealing()));
-        let seats = Arc::new(Seats::new(node, keyring.clone()));
+        let name = module.map_or(SEATS.into(), seats_of);
+        let seats = Arc::new(Seats::new(node, &name, keyring.clone()));
         let control = builder.router(seats.clone()).launch(module).await?;
         for topic in Vec::from_iter(control.agents().topics()) {
             seats.topic(topic).await?;
@@ -182,7 +168,6 @@ impl Membership {
         let host = Arc::new(Host { agents: hosted, ownership: ownership.clone(), keyring });
         let options =
             || EntityOptions::<Seat>::with_resources(host.clone()).shards(SHARDS).end_with_lease();
-        let name = module.map_or(SEATS.into(), seats_of);
         let declaration = Arc::new(Declaration::entities(&name, options())?);
         if module.is_some() {
             declaration.offer(ownership).await?;

@@ -3,66 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::time::Instant;
-use tracing::Instrument;
 use umbel_actors::simple::ActorResult;
-use umbel_actors::{Message, Reply};
-use umbel_agents::__private::digest;
-use umbel_agents::{AgentError, AgentRef, Agents, Approver, Grant, Prompt, StoreError, Verdict};
+use umbel_agents::{AgentError, AgentRef, Agents, Grant, StoreError, Verdict};
 use umbel_ownership::__private::shard_of;
 use umbel_ownership::entities::{AsyncEntity, EntityError, Parting};
 use umbel_ownership::{EntityContext, Ownership};
 
-use crate::envelope::{Flaw, Keyring, Purpose, is_sealed};
-use crate::replays::Tickets;
+use crate::envelope::Keyring;
+use crate::inbox::{Inbox, Mail, Order};
 
 /// The name of the type of entities.
 pub(crate) const SEATS: &str = "umbel-agents";
 
-/// The body of a sealed request for a ticket. That of a sealed order is the ticket, a space and the order.
-pub(crate) const TICKET: &str = "ticket";
-
-/// Maximum number of orders in progress for one agent.
-const ORDERS_MAX: usize = 256;
-
 /// Maximum time for which one request waits for an outcome. The caller then asks again.
 pub(crate) const POLL: Duration = Duration::from_secs(5);
-
-/// An [`Order`] and its result in JSON, because the codec of links cannot carry a schema or arguments.
-/// Both may be in envelopes.
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote, name = "umbel.AgentMail")]
-pub(crate) struct Mail(pub(crate) String, pub(crate) Reply<String>);
-
-/// A request to an agent. Nodes of earlier releases read it, so a variant never changes.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Order {
-    Send(Box<Prompt>),
-    Join(String),
-    Decide(String, Verdict),
-    Status,
-    Cancel,
-    Forget,
-    Expire,
-    Refuse {
-        id: String,
-        by: Approver,
-        reason: String,
-    },
-    Transcript,
-    /// Only the agents of modules get this one, and they have seats of their own.
-    Relay(Value),
-}
-
-impl Order {
-    /// Returns the agent that signs the order, or an empty name for the program.
-    pub(crate) fn sender(&self) -> &str {
-        if let Self::Send(prompt) = self { prompt.sent_by().unwrap_or_default() } else { "" }
-    }
-}
 
 /// The parts that the seats of a node share.
 pub(crate) struct Host {
@@ -75,14 +31,7 @@ pub(crate) struct Host {
 #[derive(Default)]
 pub(crate) struct Seat {
     agent: Option<AgentRef>,
-    orders: tokio::task::JoinSet<()>,
-    tickets: Tickets,
-}
-
-/// The content of a [`Mail`].
-enum Request {
-    Ticket,
-    Order(serde_json::Result<Order>),
+    inbox: Inbox,
 }
 
 impl AsyncEntity for Seat {
@@ -109,65 +58,24 @@ impl AsyncEntity for Seat {
 }
 
 impl Seat {
-    fn serve(&mut self, Mail(text, reply): Mail, context: &EntityContext<'_, Self>) {
+    fn serve(&mut self, mail: Mail, context: &EntityContext<'_, Self>) {
         let (host, name) = (context.resources().clone(), context.key());
         let grant = grant(&host.ownership, context).limited_by(context.leases());
         let agents = host.agents.borrow().clone().ok_or(AgentError::Stopped);
         let agent = agents.and_then(|it| it.named(name)).map(|it| it.under(Some(grant)));
         self.agent = agent.clone().ok().or(self.agent.take());
-        let request = match self.read(&host.keyring, name, &text) {
-            Ok(request) => request,
-            Err(flaw) => {
-                // A key can be personal data, and the sender can have invented the kind.
-                let kind = name.split('/').next().filter(|_| agent.is_ok());
-                context.system().dead_letter(flaw.dead_letter(kind.unwrap_or_default()));
-                return reply.send(refusal(flaw));
-            }
-        };
-        let (digest, name) = (is_sealed(&text).then(|| digest::plain(&text)), name.clone());
-        let answer = move |body: String| match digest {
-            Some(digest) => reply.send(host.keyring.seal(Purpose::Answer(&digest), &name, &body)),
-            None => reply.send(body),
-        };
-        let Request::Order(order) = request else {
-            return answer(self.tickets.issue(Instant::now()));
-        };
-        while self.orders.try_join_next().is_some() {}
-        if let waiting @ ORDERS_MAX.. = self.orders.len() {
-            return answer(json!(Err::<(), _>(AgentError::Busy { waiting })).to_string());
-        }
-        let order = order.map_err(|why| AgentError::Interrupted(why.to_string()));
-        self.orders.spawn(
-            async move {
-                let result = async { execute(&agent?, order?).await }.await;
-                answer(json!(result).to_string());
-            }
-            .in_current_span(),
-        );
-    }
-
-    fn read(&mut self, keyring: &Keyring, name: &str, text: &str) -> Result<Request, Flaw> {
-        if !is_sealed(text) {
-            return keyring.admit_plain().map(|()| Request::Order(serde_json::from_str(text)));
-        }
-        let letter = keyring.open(Purpose::Order(name), text)?;
-        let Some((ticket, order)) = letter.body.split_once(' ') else { return Ok(Request::Ticket) };
-        self.tickets.redeem(ticket, Instant::now())?;
-        match serde_json::from_str::<Order>(order) {
-            Ok(order) if order.sender() != letter.from => Err(Flaw::WrongSender),
-            order => Ok(Request::Order(order)),
+        // A key can be personal data, and the sender can have invented the kind.
+        let kind = name.split('/').next().filter(|_| agent.is_ok()).unwrap_or_default();
+        let execute = |order: Result<Order, _>| async { execute(&agent?, order?).await };
+        if let Err(flaw) = self.inbox.accept(mail, &host.keyring, name, execute) {
+            context.system().dead_letter(flaw.dead_letter(kind));
         }
     }
-}
-
-/// Returns the answer to a refused message. It has no seal, because its sender may lack the secret.
-pub(crate) fn refusal(flaw: Flaw) -> String {
-    json!(Err::<(), _>(AgentError::Denied(flaw.to_string()))).to_string()
 }
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        self.orders.abort_all();
+        self.inbox.abort();
         self.agent.iter().for_each(AgentRef::release);
     }
 }

@@ -6,21 +6,26 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::sync::{Mutex, SetOnce};
+use tokio::sync::{Mutex, OnceCell, SetOnce};
 use tokio::time::{Instant, sleep};
-use umbel_actors::Overflow;
-use umbel_agents::__private::{Publications, Router, digest};
-use umbel_agents::{AgentError, BoxFuture, Prompt, Publication, Verdict};
+use umbel_actors::{Overflow, SupervisorRef};
+use umbel_agents::__private::{Publications, Router, ServeNode, digest};
+use umbel_agents::{AgentError, BoxFuture, Prompt, Publication, Status, Verdict};
 use umbel_cluster::{Node, TopicError};
 use umbel_ownership::Entities;
 
 use crate::departure::Departure;
 use crate::envelope::{Flaw, Keyring, Purpose};
-use crate::seat::{Mail, Order, POLL, Seat, TICKET, refusal};
+use crate::inbox::{Mail, Order, TICKET, refusal};
+use crate::sandboxes::{self, NODE};
+use crate::seat::{POLL, Seat};
 use crate::topic::Topic;
 
 /// Time for which a repeatable request waits for an agent's next node.
 const RETRY_WITHIN: Duration = Duration::from_secs(60);
+
+/// Maximum time for a node's sandboxes to answer. Each caller has a shorter limit.
+const NODE_ANSWERS_WITHIN: Duration = Duration::from_secs(300);
 
 /// The seats of all agents, and their topics.
 pub(crate) struct Seats {
@@ -29,16 +34,21 @@ pub(crate) struct Seats {
     node: Node,
     topics: Mutex<BTreeMap<String, Arc<Topic>>>,
     keyring: Arc<Keyring>,
+    /// The name under which nodes register their sandboxes.
+    sandboxes: String,
+    offered: OnceCell<()>,
 }
 
 impl Seats {
-    pub(crate) fn new(node: &Node, keyring: Arc<Keyring>) -> Self {
+    pub(crate) fn new(node: &Node, name: &str, keyring: Arc<Keyring>) -> Self {
         Self {
             entities: SetOnce::new(),
             departure: Departure::default(),
             node: node.clone(),
             topics: Mutex::default(),
             keyring,
+            sandboxes: format!("{name}/sandboxes"),
+            offered: OnceCell::new(),
         }
     }
 
@@ -140,9 +150,16 @@ impl Seats {
     }
 
     async fn post(&self, agent: &str, text: String) -> Result<String, AgentError> {
-        let entities = self.entities.wait().await;
-        let asked = entities.ask_within(2 * POLL, agent.into(), |reply| Mail(text, reply));
-        asked.await.map_err(|why| AgentError::Interrupted(why.to_string()))
+        let mail = |reply| Mail(text, reply);
+        let asked = match agent.strip_prefix(NODE) {
+            None => self.entities.wait().await.ask_within(2 * POLL, agent.into(), mail).await,
+            Some(node) => {
+                let mut others = sandboxes::others(&self.node, &self.sandboxes).into_iter();
+                let (_, address) = others.find(|it| it.0 == node).ok_or(AgentError::Stopped)?;
+                address.ask_within(NODE_ANSWERS_WITHIN, mail).await
+            }
+        };
+        asked.map_err(|why| AgentError::Interrupted(why.to_string()))
     }
 }
 
@@ -221,6 +238,34 @@ impl Router for Seats {
 
     fn wake<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async move { drop(self.once::<Value>(agent, &Order::Status).await) })
+    }
+
+    fn status<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<Status, AgentError>> {
+        Box::pin(self.repeated(agent, &Order::Status))
+    }
+
+    fn offer_sandboxes<'a>(
+        &'a self,
+        tree: &'a SupervisorRef,
+        serve: ServeNode,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        let offer =
+            || sandboxes::offer(&self.node, tree, &self.sandboxes, self.keyring.clone(), serve);
+        Box::pin(async move { self.offered.get_or_try_init(offer).await.copied() })
+    }
+
+    fn nodes_with_sandboxes(&self) -> Vec<String> {
+        sandboxes::others(&self.node, &self.sandboxes).into_iter().map(|it| it.0).collect()
+    }
+
+    fn ask_node<'a>(
+        &'a self,
+        node: &'a str,
+        request: Value,
+    ) -> BoxFuture<'a, Result<Value, AgentError>> {
+        Box::pin(async move {
+            self.attempt(&format!("{NODE}{node}"), &Order::Relay(request), AgentError::Denied).await
+        })
     }
 
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>> {

@@ -26,6 +26,10 @@ struct Steps(BTreeSet<String>);
 const FAILED: &str = "failed";
 
 impl Machine {
+    pub(crate) fn host(&self) -> &Host {
+        &self.host
+    }
+
     pub(crate) fn number(&self) -> usize {
         self.host.number()
     }

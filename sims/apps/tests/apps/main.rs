@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 
 mod agent_ends;
+mod agent_steps;
 mod agents;
 mod kinds;
 mod machine;

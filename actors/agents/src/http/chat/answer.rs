@@ -4,26 +4,43 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response, Sse, sse};
 use futures_util::{StreamExt, stream};
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::request::Form;
+use crate::expectation::unfenced;
 use crate::{AgentError, End, Event, Outcome, Turn, Usage};
 
 /// Returns the answer of a turn. `body` has the fields that the answer shares with each of its chunks.
-pub(super) async fn of(turn: Turn, mut body: Value, form: Form) -> Result<Response, Failure> {
+pub(super) async fn of(
+    turn: Turn,
+    mut body: Value,
+    form: Form,
+    is_json: bool,
+) -> Result<Response, Failure> {
     if form != Form::Plain {
         body["object"] = "chat.completion.chunk".into();
-        return Ok(
-            Chunks { turn: turn.with_details(), body, form, step: String::new() }.into_response()
-        );
+        return Ok(Chunks { turn: turn.with_details(), body, form, is_json, step: String::new() }
+            .into_response());
     }
     let outcome = turn.outcome().await?;
-    let message = json!({ "role": "assistant", "content": outcome.text });
+    let message = json!({ "role": "assistant", "content": content(&outcome, is_json)? });
     body["choices"] =
         json!([{ "index": 0, "message": message, "finish_reason": finish(&outcome)? }]);
     (body["object"], body["usage"]) = ("chat.completion".into(), usage(&outcome));
     body["outcome"] = json!(outcome);
     Ok(Json(body).into_response())
+}
+
+/// Returns the text of the answer. A caller that wants JSON gets it without the Markdown that models put around it.
+fn content(outcome: &Outcome, is_json: bool) -> Result<&str, Failure> {
+    if !is_json || outcome.end != End::Answered {
+        return Ok(&outcome.text);
+    }
+    let json = unfenced(&outcome.text).trim();
+    serde_json::from_str::<IgnoredAny>(json).map(|_| json).map_err(|why| {
+        Failure::unanswered(format!("the turn has ended, but its answer is not JSON: {why}"))
+    })
 }
 
 fn finish(outcome: &Outcome) -> Result<&'static str, Failure> {
@@ -50,6 +67,8 @@ struct Chunks {
     turn: Turn,
     body: Value,
     form: Form,
+    /// True if only the last answer is sent, because the texts of earlier steps would spoil its JSON.
+    is_json: bool,
     /// The text of the current step that was sent.
     step: String,
 }
@@ -64,7 +83,7 @@ impl Chunks {
     /// Returns the chunks for the next event of the turn.
     async fn next(&mut self) -> Option<Vec<Value>> {
         let wait = match self.turn.next().await? {
-            Event::Text(text) => {
+            Event::Text(text) if !self.is_json => {
                 self.step += &text;
                 return Some(vec![self.chunk(json!({ "content": text }), None)]);
             }
@@ -95,7 +114,7 @@ impl Chunks {
 
     /// Returns the last chunks, with the part of the answer that was not streamed.
     fn last(&self, outcome: &Outcome) -> Result<Vec<Value>, Failure> {
-        let rest = outcome.text.strip_prefix(&self.step).unwrap_or("");
+        let rest = content(outcome, self.is_json)?.strip_prefix(&self.step).unwrap_or("");
         let mut chunks = vec![self.chunk(json!({ "content": rest }), Some(finish(outcome)?))];
         chunks[0]["outcome"] = json!(outcome);
         if self.form == Form::StreamedWithUsage {

@@ -1,10 +1,12 @@
 //! A chat request, and the prompt that it becomes.
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::attachment::{self, ATTACHED_BYTES_MAX};
 use crate::{Answer, Attachment, ChatMessage, PRIVATE, Prompt, UNTRUSTED};
+
+const SCHEMA_BYTES_MAX: usize = 64 << 10;
 
 /// A request. Its system messages, tools and other parameters are ignored, because the kind has its own.
 #[derive(Deserialize)]
@@ -16,6 +18,8 @@ pub(super) struct Chat {
     stream: Option<bool>,
     #[serde(default)]
     stream_options: Value,
+    #[serde(default)]
+    response_format: Value,
 }
 
 /// The form of an answer.
@@ -62,7 +66,26 @@ impl Chat {
             Some(_) => return Err("`temperature` must be between 0 and 2"),
             None => {}
         }
+        prompt.schema = self.schema()?;
         if has_session || earlier.is_empty() { Ok(prompt) } else { import(earlier, prompt) }
+    }
+
+    /// Returns the schema that the answer must have, if the caller wants JSON.
+    fn schema(&self) -> Result<Option<Value>, &'static str> {
+        let schema = match (
+            self.response_format["type"].as_str(),
+            &self.response_format["json_schema"]["schema"],
+        ) {
+            (Some("json_schema"), schema) if !schema.is_null() => schema.clone(),
+            (Some("json_schema" | "json_object"), _) => {
+                json!({ "type": "object", "additionalProperties": true })
+            }
+            _ => return Ok(None),
+        };
+        if !schema.is_object() || schema.to_string().len() > SCHEMA_BYTES_MAX {
+            return Err("the schema in `response_format` must be an object of at most 64 KiB");
+        }
+        Ok(Some(schema))
     }
 }
 

@@ -1,0 +1,131 @@
+//! The sandboxes of a node that leaves its cluster, and those of one that has been away.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use tokio::time::{Instant, sleep, timeout_at};
+use umbel_sandboxes::__private::has_state_directory;
+use umbel_sandboxes::{SandboxRef, Sandboxes, State};
+
+use super::record::{PREFIX, Record};
+use super::request::Refusal;
+use super::{Sandboxing, files, parts_of};
+use crate::store::StoreError;
+
+/// Number of sandboxes that are saved at a time.
+const SAVES_MAX: usize = 4;
+
+const CHECK_EVERY: Duration = Duration::from_millis(20);
+
+/// Time for which the mark of a forgotten agent waits for a node that is away.
+const MARK_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// The use of this node's sandboxes.
+#[derive(Default)]
+pub(super) struct Commands {
+    /// True if no further command begins.
+    is_leaving: bool,
+    /// Number of running commands, by the owners of their sandboxes.
+    running: BTreeMap<String, usize>,
+}
+
+/// A command that keeps its sandbox from being saved.
+pub(super) struct Running<'a>(&'a Sandboxing, &'a str);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        let running = &mut self.0.commands.lock().running;
+        match running.get_mut(self.1) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => _ = running.remove(self.1),
+        }
+    }
+}
+
+impl Sandboxing {
+    pub(super) fn begin_command<'a>(&'a self, owner: &'a str) -> Result<Running<'a>, Refusal> {
+        let mut commands = self.commands.lock();
+        if commands.is_leaving {
+            return Err(Refusal::Moving);
+        }
+        *commands.running.entry(owner.into()).or_default() += 1;
+        Ok(Running(self, owner))
+    }
+
+    /// Saves the sandboxes of some kinds for the next node, and ends them. Returns a line if any is lost.
+    ///
+    /// The last node keeps those that outlast its agents.
+    pub(crate) async fn leave(
+        &self,
+        sandboxes: &Sandboxes,
+        has_kind: impl Fn(&str) -> bool + Sync,
+        until: Instant,
+    ) -> Option<String> {
+        let would_be_lost = self.system.is_ending() && !has_state_directory(sandboxes);
+        if !self.router.as_ref().is_some_and(|it| it.has_peers() || would_be_lost) {
+            return None;
+        }
+        self.commands.lock().is_leaving = true;
+        let has_kind = &has_kind;
+        let saves = stream::iter(owned(sandboxes)).map(|(owner, sandbox)| async move {
+            let saved = timeout_at(until, self.save(&owner, &sandbox, has_kind)).await;
+            saved.unwrap_or_else(|_| Err("the time was too short".into())).err()
+        });
+        let failures = saves.buffer_unordered(SAVES_MAX).filter_map(std::future::ready);
+        let failures: Vec<_> = Box::pin(failures.collect()).await;
+        Some(format!(
+            "sandboxes whose files were not saved: {}; {}",
+            failures.len(),
+            failures.first()?
+        ))
+    }
+
+    async fn save(
+        &self,
+        owner: &str,
+        sandbox: &SandboxRef,
+        has_kind: &(impl Fn(&str) -> bool + Sync),
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let (agent_id, at) = parts_of(owner).expect("only such owners are listed");
+        while self.commands.lock().running.contains_key(owner) {
+            sleep(CHECK_EVERY).await;
+        }
+        let record = self.read(agent_id).await?;
+        let is_current = record.sandboxes.get(&at).is_some_and(|id| id == sandbox.id());
+        if is_current && has_kind(&record.kind) {
+            files::save(&*self.store, owner, sandbox).await?;
+            sandbox.terminate().await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the sandboxes of agents that were forgotten while this node was away, and removes old marks.
+    pub(crate) async fn sweep(&self, sandboxes: &Sandboxes) -> Result<(), StoreError> {
+        for (owner, sandbox) in owned(sandboxes) {
+            let (agent_id, _) = parts_of(&owner).expect("only such owners are listed");
+            if self.read(agent_id).await?.is_forgotten {
+                sandbox.terminate().await.map_err(|why| StoreError::Failed(why.to_string()))?;
+            }
+        }
+        let until_ms = self.now_ms().saturating_sub(MARK_KEPT.as_millis() as u64);
+        for (name, _) in self.store.dated(until_ms).await? {
+            if name.starts_with(PREFIX) {
+                self.store.remove(&name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, agent_id: &str) -> Result<Record, StoreError> {
+        let _lock = self.lock(agent_id).await;
+        Record::read(&*self.store, agent_id).await
+    }
+}
+
+/// Returns the sandboxes that have files and may belong to agents, with their owners.
+fn owned(sandboxes: &Sandboxes) -> Vec<(String, SandboxRef)> {
+    let views = sandboxes.list().into_iter().filter(|it| it.status != State::Failed);
+    let all = views.filter_map(|view| Some((view.agent_id?, sandboxes.get(&view.id)?)));
+    all.filter(|(owner, _)| parts_of(owner).is_some()).collect()
+}
