@@ -40,7 +40,7 @@ use crate::context::NodeContext;
 use crate::extension::{ExtendError, Registration};
 use crate::greeting::{Admitted, DialError, Dialled};
 use crate::lane::{BulkThread, ControlMessage};
-use crate::registry::run_health_checks;
+use crate::registry::RegistryTree;
 use crate::rider::Rider;
 use crate::runtimes::run_on;
 use crate::task::{spawn_owned, spawn_owned_on};
@@ -139,8 +139,7 @@ pub(crate) struct Links {
     /// Tasks that close links gracefully.
     farewells: Vec<AbortOnDropHandle<()>>,
     link_errors: LinkErrorLog,
-    /// Runs the health checks of registered actors.
-    _health: AbortOnDropHandle<()>,
+    _registry: RegistryTree,
     _topics_and_rooms: AbortOnDropHandle<()>,
 }
 
@@ -163,6 +162,8 @@ impl Actor for Coordinator {
             let starting = Box::pin(async move { rider.start(system, me).await });
             run_on(application, starting).await.ok_or("the runtime has stopped")??;
         }
+        let registry = run_on(application, Box::pin(RegistryTree::start(self.context.clone())));
+        let registry = registry.await.ok_or("the runtime has stopped")??;
         let topics = crate::topics::run(self.context.clone());
         let rooms = self.context.rooms.clone().run();
         Ok(Links {
@@ -182,7 +183,7 @@ impl Actor for Coordinator {
             rotated_at: None,
             farewells: Vec::new(),
             link_errors: LinkErrorLog::default(),
-            _health: spawn_owned_on(application, run_health_checks(self.context.clone())),
+            _registry: registry,
             _topics_and_rooms: spawn_owned_on(application, join(topics, rooms).map(drop)),
         })
     }

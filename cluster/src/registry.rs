@@ -1,5 +1,6 @@
 //! Registering actors, and finding them by name and tag from any node.
 
+mod actor;
 mod discovery;
 mod feed;
 mod followed;
@@ -23,10 +24,11 @@ use crate::context::NodeContext;
 use crate::lane::LaneHost;
 use crate::node::Node;
 
+pub(crate) use self::actor::RegistryTree;
 pub use self::discovery::{Change, Changes, Discovery};
 pub(crate) use self::feed::Watchers;
 pub(crate) use self::followed::FollowedNames;
-pub(crate) use self::health::{CheckedActors, run_health_checks};
+pub(crate) use self::health::CheckedActors;
 pub use self::health::{CustomCheck, HealthCheck};
 pub use self::instance::Instance;
 pub(crate) use self::lost::LostEntries;

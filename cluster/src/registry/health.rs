@@ -358,7 +358,7 @@ impl State {
 
 /// Checks the health of this node's actors and publishes their loads. Dropping the future aborts
 /// all checks.
-pub(crate) async fn run_health_checks(context: Arc<NodeContext>) {
+pub(super) async fn run_health_checks(context: Arc<NodeContext>) {
     let mut checks = JoinSet::new();
     let mut loads = tokio::time::interval(LOAD_INTERVAL);
     loads.set_missed_tick_behavior(MissedTickBehavior::Delay);
