@@ -24,13 +24,14 @@ use umbel_actors::{
     Address, ChildOptions, ChildSpec, Shutdown, Strategy, Supervisor, SupervisorRef, System,
 };
 
-use self::actor::ServiceActor;
+use self::actor::{HealthCheck, ServiceActor};
 pub(crate) use self::batch::Batch;
 pub use self::options::HostOptions;
 use self::shared::Shared;
 use crate::callers::Execution;
 use crate::chain::Chain;
 use crate::config::ServicesConfig;
+use crate::failure::Failure;
 use crate::figures::Figures;
 use crate::message::ServiceMessage;
 use crate::service::{Methods, Service};
@@ -79,6 +80,7 @@ pub struct ServiceHost<S> {
     options: HostOptions,
     /// The part of the middleware in `options` that stays when they are replaced.
     added: Chain,
+    health: Option<HealthCheck<S>>,
 }
 
 impl<S> Clone for ServiceHost<S> {
@@ -89,6 +91,7 @@ impl<S> Clone for ServiceHost<S> {
             make: self.make.clone(),
             options: self.options.clone(),
             added: self.added.clone(),
+            health: self.health.clone(),
         }
     }
 }
@@ -120,7 +123,14 @@ impl<S: Service> ServiceHost<S> {
     /// start and restart.
     pub fn new(name: impl Into<Arc<str>>, make: impl Fn() -> S + Send + Sync + 'static) -> Self {
         let (instance, options) = ("1".to_owned(), HostOptions::default());
-        Self { name: name.into(), instance, make: Arc::new(make), options, added: Chain::new() }
+        Self {
+            name: name.into(),
+            instance,
+            make: Arc::new(make),
+            options,
+            added: Chain::new(),
+            health: None,
+        }
     }
 
     /// Sets the options.
@@ -141,6 +151,40 @@ impl<S: Service> ServiceHost<S> {
     pub fn middleware(mut self, chain: &Chain) -> Self {
         self.options.middleware = self.options.middleware.then(chain);
         self.added = self.added.then(chain);
+        self
+    }
+
+    /// Adds a health check to [`Service::health`], for example for a service that `#[umbel::actor(service)]` implements.
+    ///
+    /// An instance that fails it gets no requests while another one is healthy, and is restarted after
+    /// [`HostOptions::health_failures`] failures in a row. A second call replaces the check.
+    ///
+    /// ```
+    /// use umbel::services::ServiceHost;
+    ///
+    /// struct Rates;
+    ///
+    /// #[umbel::actor(service)]
+    /// impl Rates {
+    ///     pub fn euros(&self, dollars: f64) -> f64 {
+    ///         dollars * 0.9
+    ///     }
+    ///
+    ///     async fn ping(&self) -> std::io::Result<()> {
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// # fn main() {
+    /// let host = ServiceHost::new("rates", || Rates).health(|rates| async move { Ok(rates.ping().await?) });
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn health<F>(mut self, check: impl Fn(Arc<S>) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.health = Some(Arc::new(move |service| Box::pin(check(service))));
         self
     }
 
@@ -169,7 +213,8 @@ impl<S: Service> ServiceHost<S> {
         let options = self.options.sane();
         let shutdown = Shutdown::Timeout(options.drain);
         let shared = Arc::new(Shared::new(self.name.clone(), options, &**system.clock()));
-        let (make, methods) = (self.make, Arc::new(Methods::<S>::of_service()));
+        let (make, health, methods) =
+            (self.make, self.health, Arc::new(Methods::<S>::of_service()));
         let (actor_shared, child) = (shared.clone(), ChildOptions::default());
         let child = ChildOptions { throughput: Some(THROUGHPUT), ..child };
         let spec = system.child_with(
@@ -177,7 +222,7 @@ impl<S: Service> ServiceHost<S> {
             child,
             move || {
                 let (make, methods, shared) = (make.clone(), methods.clone(), actor_shared.clone());
-                (ServiceActor { make, methods, shared }, ())
+                (ServiceActor { make, methods, shared, health: health.clone() }, ())
             },
         );
         // The shutdown of a system extends only a time that is not set.

@@ -39,7 +39,7 @@
 //! |---|---|
 //! | `#[umbel::actor(service)]` | defining a service |
 //! | [`serve`] | putting an actor or entities behind a service |
-//! | [`Service`], [`Method`], [`Handle`], [`HandleBatch`] | a service by hand, with a health check or batches |
+//! | [`Service`], [`Method`], [`Handle`], [`HandleBatch`] | a service by hand, or with batches |
 //! | [`ServiceHost`], [`HostOptions`] | running it: queue, workers, deadlines, health checks, restarts |
 //! | [`Figures`] | its request counts and response times |
 //! | [`ServiceManager`], [`ServiceHandle`], [`CallOptions`] | calling it |

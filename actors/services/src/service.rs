@@ -17,7 +17,7 @@ use crate::payload::Payload;
 /// A [`ServiceHost`](crate::ServiceHost) runs it, and creates a new value for each start and
 /// restart.
 ///
-/// `#[umbel::actor(service)]` implements this trait. Implement it by hand for a [health check](Self::health),
+/// `#[umbel::actor(service)]` implements this trait. Implement it by hand for a [health check](Self::health) in the type itself,
 /// or for a method that takes [batches](HandleBatch). Each method is then a type, and callers pass a value of it
 /// to [`ServiceManager::call`](crate::ServiceManager::call).
 ///

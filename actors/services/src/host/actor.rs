@@ -4,6 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -13,6 +14,7 @@ use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Myself};
 use super::incarnation::Incarnation;
 use super::shared::Shared;
 use super::stall_detector::StallDetector;
+use crate::failure::Failure;
 use crate::message::ServiceMessage;
 use crate::service::{Methods, Service};
 
@@ -22,7 +24,12 @@ pub(super) struct ServiceActor<S> {
     pub(super) make: Arc<dyn Fn() -> S + Send + Sync>,
     pub(super) methods: Arc<Methods<S>>,
     pub(super) shared: Arc<Shared>,
+    pub(super) health: Option<HealthCheck<S>>,
 }
+
+/// The health check that a host adds to that of its service.
+pub(super) type HealthCheck<S> =
+    Arc<dyn Fn(Arc<S>) -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>;
 
 /// The state of a running service. Its tasks are aborted when this value is dropped.
 pub(super) struct State<S> {
@@ -84,13 +91,17 @@ impl<S: Service> Actor for ServiceActor<S> {
         // Check the health before any request arrives, so that a service that is not ready yet is
         // not reported as healthy. The start succeeds anyway, because whatever is missing may still
         // become available. Only later failed checks count towards a restart.
-        let first = check(&incarnation).await;
+        let first = check(&incarnation, self.health.as_ref()).await;
         if let Err(why) = &first {
             let service = &self.shared.name;
             tracing::warn!(target: "umbel::service", %service, %why, "the service has started, but is not healthy yet");
         }
         let mut health = JoinSet::new();
-        health.spawn(check_periodically(incarnation.clone(), myself.address()));
+        health.spawn(check_periodically(
+            incarnation.clone(),
+            self.health.clone(),
+            myself.address(),
+        ));
         self.shared.tally().starts += 1;
         self.shared.set_healthy(first.is_ok());
         Ok(State {
@@ -138,10 +149,20 @@ impl<S: Service> Actor for ServiceActor<S> {
 ///
 /// # Errors
 /// Returns the reason if the service is unhealthy.
-async fn check<S: Service>(incarnation: &Incarnation<S>) -> Result<(), String> {
+async fn check<S: Service>(
+    incarnation: &Incarnation<S>,
+    added: Option<&HealthCheck<S>>,
+) -> Result<(), String> {
     let within = incarnation.shared.options.health_timeout;
     // Call `health` inside the guarded future: it may panic before it returns a future.
-    let health = AssertUnwindSafe(async { incarnation.service.health().await }).catch_unwind();
+    let health = async {
+        incarnation.service.health().await?;
+        match added {
+            Some(added) => added(incarnation.service.clone()).await,
+            None => Ok(()),
+        }
+    };
+    let health = AssertUnwindSafe(health).catch_unwind();
     match timeout(within, health).await {
         Ok(Ok(health)) => health.map_err(|failure| failure.to_string()),
         Ok(Err(panic)) => Err(format!("the health check panicked: {}", panic_text(panic))),
@@ -152,13 +173,14 @@ async fn check<S: Service>(incarnation: &Incarnation<S>) -> Result<(), String> {
 /// Checks the health of the service at regular intervals.
 async fn check_periodically<S: Service>(
     incarnation: Arc<Incarnation<S>>,
+    added: Option<HealthCheck<S>>,
     address: Address<ServiceMessage>,
 ) {
     let options = &incarnation.shared.options;
     let (mut failures, mut stall_detector) = (0, StallDetector::default());
     loop {
         sleep(options.health_interval).await;
-        let checked = check(&incarnation).await;
+        let checked = check(&incarnation, added.as_ref()).await;
         let service = &incarnation.shared.name;
         let checks = stall_detector.check(incarnation.queue.progress(), options.workers);
         if checks > 1 {
