@@ -7,6 +7,7 @@
 //! | `dependency.rs` | a dependency that fails and recovers, while the rest of the tree keeps serving |
 //! | `pool.rs` | a connection pool built on a dynamic supervisor, with probes; actors of ractor's trait |
 //! | `two_nodes.rs` | two nodes over mutual TLS: ask, registry, topics, and a node that is refused |
+//! | `harbour.rs` | an `App` on two nodes: a restart policy, discovery, a failing health check, a topic and a request |
 //! | `singleton.rs` | one actor for the whole cluster, which moves when its node leaves |
 //! | `entities.rs` | up to a million entities that start by their first message, and move with their states |
 //! | `wallets.rs` | entities with a database: they load, save under their epoch, ask each other, and have a timer |

@@ -102,6 +102,21 @@ async fn two_nodes_communicate_and_refuse_a_node_with_another_authority() {
 }
 
 #[tokio::test]
+async fn harbour_restarts_a_pilot_and_avoids_one_that_fails_its_health_check() {
+    let printed = run("harbour").await;
+    for line in [
+        "healthy pilots: 2",
+        "the call fails",
+        "Nautilus, take berth 1",
+        "Fog {",
+        "healthy pilots: 1",
+        "in the fog",
+    ] {
+        assert!(printed.contains(line), "{line:?} is not in\n{printed}");
+    }
+}
+
+#[tokio::test]
 async fn ractor_cluster_continues_after_its_peer_is_killed() {
     let printed = run("ractor_cluster").await;
     for line in

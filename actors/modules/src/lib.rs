@@ -156,7 +156,7 @@ pub mod __private {
     pub use crate::config::{AppSection, ClusterSection, Mode, ObserveSection};
     pub use crate::context::exact_config;
     pub use crate::options::SHUTDOWN_DELAY;
-    pub use crate::part::Part;
+    pub use crate::part::{Part, Rank};
     pub use crate::runtime::failure_advice;
 }
 

@@ -6,10 +6,26 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use umbel_services::Failure;
 
+/// The groups in which the parts of a module start. A part may call those of earlier groups from its start on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rank {
+    /// The sources of the agents' tools.
+    Tools,
+    /// The agents.
+    Agents,
+    /// All other parts, in the order of their registration.
+    Other,
+}
+
 /// One instance's declaration of something that keeps running while its module is reloaded.
 pub trait Part: Send + Sync + 'static {
     /// Returns a name that is unique in the runtime, such as `durable/Room`.
     fn name(&self) -> String;
+
+    /// Returns its place in the order of the start. The parts stop in the reverse order.
+    fn rank(&self) -> Rank {
+        Rank::Other
+    }
 
     /// Makes the part callable, without taking stored work. If it runs already, this only validates
     /// the declaration, because a reload may be rolled back.

@@ -185,13 +185,7 @@ impl Registration {
             self.refuse(format!("it registers '{}' twice", part.name()));
         }
         self.parts.push(part);
-        self
-    }
-
-    /// Adds a part that starts before the others, and stops after them.
-    #[doc(hidden)]
-    pub fn first_part(&mut self, part: Arc<dyn Part>) -> &mut Self {
-        self.part(part).parts.rotate_right(1);
+        self.parts.sort_by_key(|it| it.rank());
         self
     }
 

@@ -16,7 +16,7 @@ use umbel_agents::__private::Plan;
 use umbel_agents::{AgentError, AgentRef, Agents, AgentsBuilder};
 #[cfg(feature = "cluster-agents")]
 use umbel_cluster_agents::__private::Membership;
-use umbel_modules::__private::Part;
+use umbel_modules::__private::{Part, Rank};
 use umbel_modules::{Failure, ModuleContext, Registration};
 
 use self::running::Running;
@@ -85,6 +85,24 @@ struct Definition {
     plan: Mutex<Option<Plan>>,
 }
 
+type AddTools = Box<dyn Fn(AgentsBuilder) -> Result<AgentsBuilder, Failure> + Send + Sync>;
+
+/// The tools that the other parts of one instance of a module give to its agents.
+#[derive(Default)]
+pub(crate) struct Tools(Mutex<BTreeMap<&'static str, AddTools>>);
+
+#[cfg(any(feature = "mcp", all(feature = "sandboxes", target_os = "linux")))]
+impl Tools {
+    /// Sets the function that adds the tools of a part.
+    pub(crate) fn set(
+        context: &ModuleContext,
+        part: &'static str,
+        add: impl Fn(AgentsBuilder) -> Result<AgentsBuilder, Failure> + Send + Sync + 'static,
+    ) {
+        context.local::<Self>().0.lock().insert(part, Box::new(add));
+    }
+}
+
 /// Lets a module own agents.
 pub(crate) fn register(
     module: &mut Registration,
@@ -92,8 +110,7 @@ pub(crate) fn register(
 ) -> Result<(), Failure> {
     let context = module.context().clone();
     let modules = App::of(&context)?.state();
-    // Other parts answer calls from their start, and may ask agents.
-    module.first_part(Arc::new(Definition {
+    module.part(Arc::new(Definition {
         context,
         modules,
         configure: Box::new(configure),
@@ -109,8 +126,10 @@ impl Definition {
     }
 
     fn builder(&self) -> Result<AgentsBuilder, Failure> {
+        let builder = Agents::builder(self.context.system(), self.context.services());
+        let tools = self.context.local::<Tools>();
         let builder =
-            (self.configure)(Agents::builder(self.context.system(), self.context.services()));
+            (self.configure)(tools.0.lock().values().try_fold(builder, |it, add| add(it))?);
         if builder.has_services() {
             return Err(Failure::new(
                 "register the services of tools with the module, and not with its agents",
@@ -132,6 +151,10 @@ impl Definition {
 impl Part for Definition {
     fn name(&self) -> String {
         format!("agents/{}", self.context.name())
+    }
+
+    fn rank(&self) -> Rank {
+        Rank::Agents
     }
 
     fn start(&self) -> BoxFuture<'_, Result<(), Failure>> {

@@ -34,6 +34,8 @@ mod error;
 #[cfg(feature = "http")]
 mod http;
 mod log;
+#[cfg(feature = "mcp")]
+mod mcp;
 #[cfg(all(feature = "database", feature = "ownership"))]
 mod members;
 #[cfg(feature = "database")]
@@ -49,8 +51,12 @@ mod progress;
 #[cfg(feature = "durable")]
 mod projections;
 mod register;
+#[cfg(feature = "ownership")]
+mod registered;
 #[cfg(feature = "http")]
 mod routes;
+#[cfg(all(feature = "sandboxes", target_os = "linux"))]
+mod sandboxes;
 mod settings;
 mod start;
 #[cfg(feature = "durable")]

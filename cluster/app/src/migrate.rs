@@ -12,7 +12,7 @@ use crate::settings::Settings;
 impl AppBuilder {
     /// Runs the migrations in the configured database, and starts nothing.
     ///
-    /// It creates the tables of durable actors, agents' sessions and a cluster's members. Then it runs the migrations of the
+    /// It creates the tables of durable actors, agents' sessions and trails, and a cluster's members. Then it runs the migrations of the
     /// application and of each [`module`](Self::module), also of those that the setting `run` leaves to other nodes.
     ///
     /// Call it before `umbel durable copy`, which then fills your own tables too.
@@ -79,6 +79,8 @@ async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
     umbel_durable_sql::SqlStore::new(database.clone()).await.map_err(AppError::start)?;
     #[cfg(feature = "cluster-agents")]
     umbel_memory::DatabaseSessions::open(database).await.map_err(AppError::start)?;
+    #[cfg(feature = "cluster-agents")]
+    umbel_memory::__private::migrate_trails(database).await.map_err(AppError::start)?;
     #[cfg(feature = "ownership")]
     if database.kind() == umbel_database::DatabaseKind::Postgres {
         crate::members::Members::migrate(database).await?;

@@ -1,12 +1,20 @@
 //! The one list of parts, for modules and for the application itself.
 
+#[cfg(feature = "mcp")]
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use umbel_actors::Backoff;
+#[cfg(feature = "ownership")]
+use umbel_actors::{Address, RemoteMessage, simple::Actor};
 #[cfg(feature = "agents")]
 use umbel_agents::AgentsBuilder;
+#[cfg(feature = "ownership")]
+use umbel_cluster::Offer;
 #[cfg(feature = "durable")]
 use umbel_durable::{Durable, Options};
+#[cfg(feature = "mcp")]
+use umbel_mcp::McpServer;
 use umbel_modules::{Event, ModuleContext, Registration};
 #[cfg(feature = "ownership")]
 use umbel_ownership::{EntityOptions, Ownable, entities::AsyncEntity};
@@ -100,6 +108,58 @@ pub trait Register {
         make: impl Fn() -> O + Send + Sync + 'static,
     ) -> &mut Self {
         self.try_part(|module| crate::owned::singleton(module, name, make))
+    }
+
+    /// Runs a supervised actor on each replica, and registers it under a name, with health checks through its mailbox.
+    ///
+    /// A reload starts it anew. [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts that.
+    #[cfg(feature = "ownership")]
+    fn registered<A: Actor<Message: RemoteMessage>>(
+        &mut self,
+        name: &str,
+        make: impl Fn() -> A + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.registered_with(name, make, |_| Offer::new())
+    }
+
+    /// Runs a registered actor with the tags and the health check that `offer` returns for its address.
+    #[cfg(feature = "ownership")]
+    fn registered_with<A: Actor<Message: RemoteMessage>>(
+        &mut self,
+        name: &str,
+        make: impl Fn() -> A + Send + Sync + 'static,
+        offer: impl FnOnce(&Address<A::Message>) -> Offer,
+    ) -> &mut Self {
+        self.try_part(|module| crate::registered::register(module, name, make, offer))
+    }
+
+    /// Runs sandboxes, which outlast reloads. [`App::sandboxes`](crate::App::sandboxes) returns them.
+    ///
+    /// The agents that are registered here get the tool `run`, with the templates `for_agents`, unless that list is empty.
+    /// A reload can add templates. Any other change of the options needs an unload.
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    fn sandboxes(
+        &mut self,
+        options: umbel_sandboxes::SandboxesOptions,
+        for_agents: &[&str],
+    ) -> &mut Self {
+        self.try_part(|module| crate::sandboxes::register(module, options, for_agents))
+    }
+
+    /// Connects MCP servers, whose tools the agents that are registered here can select. [`App::mcp`](crate::App::mcp)
+    /// returns them.
+    ///
+    /// `pins` is the file of their accepted tools. The start waits for up to 10 s for the servers. A reload keeps the
+    /// connections, unless a server or that file has changed.
+    #[cfg(feature = "mcp")]
+    fn mcp(
+        &mut self,
+        pins: impl Into<PathBuf>,
+        servers: impl IntoIterator<Item = McpServer>,
+    ) -> &mut Self {
+        self.try_part(|module| {
+            crate::mcp::register(module, pins.into(), servers.into_iter().collect())
+        })
     }
 
     /// Runs agents. `configure` sets their model, their policy and their kinds.
@@ -217,6 +277,30 @@ impl AppBuilder {
         let name = name.to_owned();
         self.with(Arc::new(make), move |module, make| module.singleton(&name, move || make()))
     }
+
+    /// Runs a supervised actor on each replica, and registers it under a name, with health checks through its mailbox.
+    ///
+    /// A reload starts it anew. [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts that.
+    pub fn registered<A: Actor<Message: RemoteMessage>>(
+        self,
+        name: &str,
+        make: impl Fn() -> A + Send + Sync + 'static,
+    ) -> Self {
+        self.registered_with(name, make, |_| Offer::new())
+    }
+
+    /// Runs a registered actor with the tags and the health check that `offer` returns for its address.
+    pub fn registered_with<A: Actor<Message: RemoteMessage>>(
+        self,
+        name: &str,
+        make: impl Fn() -> A + Send + Sync + 'static,
+        offer: impl Fn(&Address<A::Message>) -> Offer + Send + Sync + 'static,
+    ) -> Self {
+        let name = name.to_owned();
+        self.with(Arc::new(make), move |module, make| {
+            module.registered_with(&name, move || make(), &offer)
+        })
+    }
 }
 
 impl AppBuilder {
@@ -249,6 +333,37 @@ impl AppBuilder {
     pub fn code(self, name: &str, options: umbel_code::CodeOptions) -> Self {
         let name = name.to_owned();
         self.with(options, move |module, options| module.code(&name, options))
+    }
+
+    /// Runs sandboxes, which outlast reloads. [`App::sandboxes`](crate::App::sandboxes) returns them.
+    ///
+    /// The agents that are registered here get the tool `run`, with the templates `for_agents`, unless that list is empty.
+    /// A reload can add templates. Any other change of the options needs an unload.
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    pub fn sandboxes(
+        self,
+        options: umbel_sandboxes::SandboxesOptions,
+        for_agents: &[&str],
+    ) -> Self {
+        let templates = Vec::from_iter(for_agents.iter().map(ToString::to_string));
+        self.with(options, move |module, options| {
+            module.sandboxes(options, &Vec::from_iter(templates.iter().map(String::as_str)))
+        })
+    }
+
+    /// Connects MCP servers, whose tools the agents that are registered here can select. [`App::mcp`](crate::App::mcp)
+    /// returns them.
+    ///
+    /// `pins` is the file of their accepted tools. The start waits for up to 10 s for the servers. A reload keeps the
+    /// connections, unless a server or that file has changed.
+    #[cfg(feature = "mcp")]
+    pub fn mcp(
+        self,
+        pins: impl Into<PathBuf>,
+        servers: impl IntoIterator<Item = McpServer>,
+    ) -> Self {
+        let pins = pins.into();
+        self.with(Vec::from_iter(servers), move |module, servers| module.mcp(&pins, servers))
     }
 
     /// Adds a service, as [`Registration::service`] does.

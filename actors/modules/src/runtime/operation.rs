@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::time::{Instant, sleep_until, timeout};
 use umbel_actors::__private::after;
 use umbel_actors::ractor::ActorCell;
@@ -16,6 +17,7 @@ use super::lifecycle::Start;
 use super::loaded::Loaded;
 use super::requests::PendingRequests;
 use super::shared::Shared;
+use crate::context::ModuleContext;
 use crate::error::{LoadError, ReplaceError};
 use crate::module::SharedModule;
 use crate::options::endless;
@@ -124,7 +126,7 @@ impl Shared {
         instance.context.phases().begin(Phase::CutOff);
         self.log_unfinished_work(&instance, has_finished);
         instance.availability.is_unloaded.send_replace(true);
-        remove_child(&self.supervisor, module.to_owned()).await;
+        remove_instance(&self.supervisor, module.to_owned(), &instance.context).await;
         instance.stop_parts(None, self.parts_deadline()).await;
         self.table.remove(module);
         self.publish_change(module, instance.context.generation(), Change::Unloaded);
@@ -288,7 +290,7 @@ impl Shared {
             };
             drop(cut_off);
             shared.log_unfinished_work(&old, has_finished);
-            remove_child(&supervisor, old.child_name()).await;
+            remove_instance(&supervisor, old.child_name(), &old.context).await;
         };
         loaded.retiring.spawn(work).await;
     }
@@ -406,6 +408,17 @@ async fn remove_child(supervisor: &SupervisorRef, child: String) {
         if let Err(why) = done {
             tracing::debug!(target: "umbel::module", %why, "the child had already ended");
         }
+    }
+}
+
+/// Removes the child that holds an instance, and warns if its actors leave messages unhandled.
+async fn remove_instance(supervisor: &SupervisorRef, child: String, context: &ModuleContext) {
+    let (mut letters, actors) = (context.system().dead_letters(), context.actor_name(""));
+    remove_child(supervisor, child).await;
+    let letters = std::iter::from_fn(|| letters.recv().now_or_never().flatten());
+    let messages: u64 = letters.filter(|it| it.to.starts_with(&actors)).map(|it| it.count).sum();
+    if messages > 0 {
+        tracing::warn!(target: "umbel::module", module = context.name(), messages, "the actors of a module have stopped with unhandled messages");
     }
 }
 

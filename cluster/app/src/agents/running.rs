@@ -9,9 +9,12 @@ use tokio::time::Instant;
 use umbel_actors::storage::{DirStorage, Storage, StorageError};
 use umbel_agents::__private::Control;
 use umbel_agents::AgentsBuilder;
-#[cfg(feature = "cluster-agents")]
-use umbel_cluster_agents::__private::Membership;
 use umbel_modules::Failure;
+#[cfg(feature = "cluster-agents")]
+use {
+    umbel_agents::__private::with_shared_trail, umbel_agents::trail::__private::SharedTrail,
+    umbel_cluster_agents::__private::Membership, umbel_memory::__private::trail_segments,
+};
 
 use crate::app::App;
 use crate::settings::Deployment;
@@ -65,28 +68,43 @@ impl Running {
         module: &str,
         mut builder: AgentsBuilder,
     ) -> Result<Self, Failure> {
-        let storage = match builder.own_storage() {
-            Some(own) => own,
-            None => storage(app, module).await?,
+        let is_default = !builder.has_sessions();
+        let secret = app.0.settings.cluster.secret.as_ref();
+        let storage = match (builder.own_storage(), secret) {
+            (Some(own), _) => Some(own),
+            // A replica may have no disk. A trail that it has there goes on.
+            (None, Some(_)) if !folder_of(app, module).join("trail").exists() => None,
+            (None, _) => Some(storage(app, module).await?),
         };
-        if !builder.has_sessions() {
+        if is_default {
             app.require_database()?;
-            let files = storage.list(&"sessions".parse()?).await.unwrap_or_default();
-            if files.iter().any(|it| !it.is_directory) {
-                return Err(Failure::new(
-                    "its storage has sessions, but the feature `cluster-agents` keeps them in the database; \
-                     call `sessions`, or remove the folder `sessions` to begin anew",
-                ));
+            if let Some(storage) = &storage {
+                refuse_sessions_in(&**storage).await?;
             }
             builder = builder.sessions(umbel_memory::DatabaseSessions::open(app.database()).await?);
         }
-        let builder = builder.storage(storage);
-        if app.is_alone() {
-            return Ok(Self::new(builder.launch(Some(module)).await?));
+        builder = match (storage, secret) {
+            (Some(storage), _) => builder.storage(storage),
+            (None, secrets) => {
+                let name = format!("{}/{module}", app.name());
+                let secrets = secrets.iter().flat_map(|it| it.expose().split(','));
+                let secrets = secrets.map(|it| it.trim().into()).collect();
+                let segments = trail_segments(app.database(), &name).await?;
+                with_shared_trail(builder, SharedTrail { name, segments, secrets })
+            }
+        };
+        let running = if app.is_alone() {
+            Self::new(builder.launch(Some(module)).await?)
+        } else {
+            let (control, membership) =
+                Membership::start(app.node(), app.ownership(), builder, Some(module)).await?;
+            Self { membership: Some(membership), ..Self::new(control) }
+        };
+        // A replica has another name after each start.
+        if is_default && secret.is_none() {
+            running.control.anchor_in_sessions(&format!("{}/{module}", app.node().id().name));
         }
-        let (control, membership) =
-            Membership::start(app.node(), app.ownership(), builder, Some(module)).await?;
-        Ok(Self { membership: Some(membership), ..Self::new(control) })
+        Ok(running)
     }
 
     /// Lets references reach other nodes after the stop. Returns `false` if there can be none.
@@ -102,14 +120,26 @@ impl Running {
         if let Some(membership) = &self.membership {
             // No conversation of this node goes on until its seat has moved, so the moves get most of the time.
             // A leave has its own time for them.
-            let quarters = if membership.is_leaving() { 3 } else { 1 };
+            let (turns, saves) = if membership.is_leaving() { (6, 7) } else { (2, 5) };
             let now = Instant::now();
-            let losses =
-                self.control.stop(now + until.saturating_duration_since(now) / 4 * quarters).await;
+            let eighths = |count| now + until.saturating_duration_since(now) / 8 * count;
+            let losses = self.control.stop(eighths(turns), eighths(saves)).await;
             return [losses, membership.end(until).await].concat();
         }
-        self.control.stop(until).await
+        self.control.stop(until, until).await
     }
+}
+
+#[cfg(feature = "cluster-agents")]
+async fn refuse_sessions_in(storage: &dyn Storage) -> Result<(), Failure> {
+    let files = storage.list(&"sessions".parse()?).await.unwrap_or_default();
+    if files.iter().any(|it| !it.is_directory) {
+        return Err(Failure::new(
+            "its storage has sessions, but the feature `cluster-agents` keeps them in the database; \
+             call `sessions`, or remove the folder `sessions` to begin anew",
+        ));
+    }
+    Ok(())
 }
 
 async fn storage(app: &App, module: &str) -> Result<Arc<dyn Storage>, Failure> {
@@ -129,12 +159,16 @@ async fn open(app: &App, module: &str) -> Result<Arc<dyn Storage>, Failure> {
             super::subfolder::Subfolder::open(disk, &format!("agents-{module}")).await?,
         ));
     }
-    match DirStorage::open(folder(app).join("agents").join(module)).await {
+    match DirStorage::open(folder_of(app, module)).await {
         Err(why @ StorageError::InUse { .. }) if !cfg!(feature = "cluster-agents") => {
             Err(Failure::new(format!("{why}; {NEEDS_FEATURE}")))
         }
         opened => Ok(Arc::new(opened?)),
     }
+}
+
+fn folder_of(app: &App, module: &str) -> PathBuf {
+    folder(app).join("agents").join(module)
 }
 
 /// Returns the folder of this node. Development nodes that cannot share sessions compete for that of the first.

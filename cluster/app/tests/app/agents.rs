@@ -340,3 +340,28 @@ async fn routes_of_agents_without_a_fixed_prefix_fail_the_start() {
         has(app.start().await.unwrap_err(), "need a fixed prefix");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_route_of_each_node_lists_the_approvals_of_all() {
+    let (folder, support) = (tempfile::tempdir().unwrap(), Support::default());
+    let apps = [
+        support.start(folder.path(), MODES[1]).await,
+        support.start(folder.path(), MODES[1]).await,
+    ];
+    let local = |app: &App| app.agents("support").unwrap().approvals().len();
+    let mut count = 0;
+    while apps.iter().any(|it| local(it) == 0) {
+        approval(&mut desk(&apps[0], count).begin(Prompt::new("much").id("1")).await.unwrap())
+            .await;
+        count += 1;
+    }
+    for app in &apps {
+        let routes =
+            app.agents("support").unwrap().approval_routes(Bearer::new("sesame".into()).unwrap());
+        let url = umbel_testkit::http::serve(routes).await + "/approvals";
+        let answer = reqwest::Client::new().get(url).bearer_auth("sesame").send().await.unwrap();
+        assert!(!answer.headers().contains_key("umbel-unanswered-agents"));
+        assert_eq!(answer.json::<Vec<serde_json::Value>>().await.unwrap().len(), count);
+    }
+    join_all(apps.iter().map(end)).await;
+}

@@ -1,6 +1,8 @@
 //! Tests of whole applications.
 
 mod agent_ends;
+mod agent_replicas;
+mod agent_tools;
 mod agents;
 mod browsers;
 mod cancelled_end;
@@ -24,10 +26,12 @@ mod presence;
 mod processes;
 mod projections;
 mod refusals;
+mod registered;
 mod replicas;
 mod resuming;
 mod server;
 mod state;
 mod stored;
 mod tasks;
+mod trails;
 mod unregistered;

@@ -1,0 +1,98 @@
+//! The actors of a module that other nodes find in the registry.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+use umbel_actors::simple::Actor;
+use umbel_actors::{Address, RemoteMessage};
+use umbel_cluster::{Node, Offer, RegisterError};
+use umbel_modules::__private::Part;
+use umbel_modules::{Failure, Registration};
+
+use crate::app::App;
+
+/// The entry of one instance's actor.
+struct Registered<M: RemoteMessage> {
+    module: String,
+    name: String,
+    node: Node,
+    address: Address<M>,
+    offer: Offer,
+    /// A second registration would hide the actor until its next health check.
+    is_registered: AtomicBool,
+}
+
+/// Adds an actor to a module's supervisor, and registers it while that instance of the module serves.
+pub(crate) fn register<A: Actor<Message: RemoteMessage>>(
+    module: &mut Registration,
+    name: &str,
+    make: impl Fn() -> A + Send + Sync + 'static,
+    offer: impl FnOnce(&Address<A::Message>) -> Offer,
+) -> Result<(), Failure> {
+    let node = App::of(module.context())?.node().clone();
+    let child = module.system().supervised(module.actor_name(name), make);
+    let address = child.handle().clone();
+    let part = Registered {
+        module: module.name().into(),
+        name: name.into(),
+        node,
+        offer: offer(&address),
+        address,
+        is_registered: false.into(),
+    };
+    module.child(child).part(Arc::new(part));
+    Ok(())
+}
+
+impl<M: RemoteMessage> Registered<M> {
+    async fn enter(&self) -> Result<(), RegisterError> {
+        if !self.is_registered.load(Ordering::SeqCst) {
+            self.node.register_with(&self.name, &self.address, self.offer.clone()).await?;
+            self.is_registered.store(true, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+}
+
+impl<M: RemoteMessage> Part for Registered<M> {
+    fn name(&self) -> String {
+        format!("registered/{}/{}", self.module, self.name)
+    }
+
+    fn start(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Registers the actor here, because an invalid offer must fail the load.
+    fn check(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async { Ok(self.enter().await?) })
+    }
+
+    fn serve(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if let Err(why) = self.enter().await {
+                tracing::warn!(target: "umbel", name = self.name, %why, "an actor of a module is not registered");
+            }
+        })
+    }
+
+    fn retired(&self) -> BoxFuture<'_, ()> {
+        self.pause()
+    }
+
+    fn pause(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            self.is_registered.store(false, Ordering::SeqCst);
+            self.node.unregister(&self.name, &self.address).await;
+        })
+    }
+
+    fn stop(&self, _: Instant) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async {
+            self.pause().await;
+            Vec::new()
+        })
+    }
+}
