@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
-use axum::extract::{Form, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -62,11 +62,9 @@ async fn respond(
     Json(json!({ "jsonrpc": "2.0", "id": request["id"], "result": result })).into_response()
 }
 
-async fn grant(
-    State(server): State<Arc<Hosted>>,
-    headers: HeaderMap,
-    Form(form): Form<BTreeMap<String, String>>,
-) -> Json<Value> {
+async fn grant(State(server): State<Arc<Hosted>>, headers: HeaderMap, body: String) -> Json<Value> {
+    let url = reqwest::Url::parse(&format!("http://localhost/?{body}")).unwrap();
+    let form: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
     server.grants.fetch_add(1, SeqCst);
     let fields =
         ["grant_type", "client_id", "client_secret", "scope", "resource"].map(|it| &*form[it]);
