@@ -77,7 +77,7 @@ impl Part for Definition {
             }
             let (module, pins) = (self.context.name(), Pins::open(&self.pins)?);
             let kept = self.modules.lock().get(module).cloned();
-            let running = match kept.filter(|it| it.adopt(&pins, &self.servers)) {
+            let running = match kept.filter(|it| it.is_like(&pins, &self.servers)) {
                 Some(kept) => kept,
                 None => {
                     let (system, name) = (self.context.system(), self.name());
@@ -96,6 +96,7 @@ impl Part for Definition {
 
     fn serve(&self) -> BoxFuture<'_, ()> {
         if let Some(running) = self.running.lock().clone() {
+            running.renew_like(&self.servers);
             self.modules.lock().insert(self.context.name().into(), running);
         }
         Box::pin(async {})

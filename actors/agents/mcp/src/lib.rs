@@ -1,7 +1,9 @@
 //! The tools of MCP servers, for agents.
 //!
 //! Describe each server by [`McpServer`], start them by [`Mcp::start`], and pass the result to
-//! `AgentsBuilder::tools`. An application does both in `AppBuilder::mcp`. A tool is named `server.tool`. [`Pins`] withholds a tool whose definition has
+//! `AgentsBuilder::tools`. An application does both in `AppBuilder::mcp`.
+//!
+//! A tool is named `server.tool`. [`Pins`] withholds a tool whose definition has
 //! changed, and [`Signatures`] one whose SchemaPin signature is wrong.
 //!
 //! In the other direction, `McpEndpoint` offers methods of services and kinds of agents to MCP clients. It needs

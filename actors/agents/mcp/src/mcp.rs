@@ -224,23 +224,23 @@ impl Running {
         &self.tree
     }
 
-    /// Returns whether the connections serve for other descriptions and pins. If so, those renew their tokens from now on.
-    pub fn adopt(&self, pins: &Pins, servers: &[McpServer]) -> bool {
+    /// Returns whether the connections would serve for other descriptions and pins.
+    pub fn is_like(&self, pins: &Pins, servers: &[McpServer]) -> bool {
         let links = &self.mcp.0;
         let fits = |new: &McpServer| {
             links.get(&new.name).is_some_and(|it| it.server.is_like(new) && it.pins.is_like(pins))
         };
-        if links.len() != servers.len() || !servers.iter().all(fits) {
-            return false;
-        }
+        links.len() == servers.len() && servers.iter().all(fits)
+    }
+
+    /// Takes the tokens of all later requests from other descriptions.
+    pub fn renew_like(&self, servers: &[McpServer]) {
         for new in servers {
-            if let (Some(own), Some(new)) =
-                (&links[&new.name].server.endpoint.token, &new.endpoint.token)
-            {
+            let own = self.mcp.0.get(&new.name).and_then(|it| it.server.endpoint.token.as_ref());
+            if let Some((own, new)) = own.zip(new.endpoint.token.as_ref()) {
                 own.renew_like(new);
             }
         }
-        true
     }
 }
 

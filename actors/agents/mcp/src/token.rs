@@ -7,6 +7,7 @@ use std::{fmt, io};
 
 use futures_util::stream::BoxStream;
 use http::{HeaderName, HeaderValue};
+use reqwest::Url;
 use rmcp::model::ClientJsonRpcMessage;
 use rmcp::transport::auth::{AuthorizationManager, ClientCredentialsConfig};
 use rmcp::transport::streamable_http_client::{
@@ -30,8 +31,8 @@ type Headers = HashMap<HeaderName, HeaderValue>;
 /// A token, and the function that renews it.
 pub(crate) struct Token {
     source: parking_lot::Mutex<Source>,
-    /// The lock is held during a renewal, so that concurrent calls share one.
-    current: Mutex<Option<Secret>>,
+    /// The token, and the function that has returned it. The lock is held during a renewal, so that concurrent calls share one.
+    current: Mutex<Option<(Secret, Source)>>,
 }
 
 /// The reason why a request was not sent.
@@ -44,7 +45,7 @@ impl Token {
         Self { source: source.into(), current: Mutex::default() }
     }
 
-    /// Leaves later renewals to the function of another token.
+    /// Lets the function of another token renew this one before the next request.
     pub(crate) fn renew_like(&self, other: &Self) {
         let source = other.source.lock().clone();
         *self.source.lock() = source;
@@ -53,11 +54,12 @@ impl Token {
     async fn get(&self) -> Result<Secret, HttpError> {
         let renewed = timeout(RENEWAL_MAX, async {
             let mut current = self.current.lock().await;
-            if let Some(token) = &*current {
+            let source = self.source.lock().clone();
+            if let Some((token, _)) = current.as_ref().filter(|it| Arc::ptr_eq(&it.1, &source)) {
                 return Ok(token.clone());
             }
-            let source = self.source.lock().clone();
-            Ok(current.insert(source().await?.expose().trim().into()).clone())
+            let token = source().await?.expose().trim().into();
+            Ok(current.insert((token, source)).0.clone())
         });
         let token = renewed.await.unwrap_or_else(|_| Err("it took more than 30 s".into()));
         token.map_err(|why| io::Error::other(NotRenewed(why)).into())
@@ -65,7 +67,7 @@ impl Token {
 
     /// Drops a token that the server may have refused, unless another call has renewed it.
     async fn refused(&self, token: &Secret) {
-        self.current.lock().await.take_if(|it| it.is(token.expose().as_bytes()));
+        self.current.lock().await.take_if(|it| it.0.is(token.expose().as_bytes()));
     }
 }
 
@@ -89,6 +91,13 @@ pub(crate) async fn by_client_credentials(
     if named.trim_end_matches('/') != issuer.trim_end_matches('/') {
         let named = named.split_once("://").map_or(named, |it| it.1);
         return Err(format!("the server names another issuer, {named:.200}").into());
+    }
+    // Nor by copying the issuer's name into a document of its own.
+    if Url::parse(&metadata.token_endpoint)?.origin() != Url::parse(&issuer)?.origin() {
+        let asked = AuthorizationManager::new_allowing_private_addresses(&issuer).await?;
+        if asked.resolve_metadata().await?.metadata.token_endpoint != metadata.token_endpoint {
+            return Err("the server names a token endpoint that the issuer does not".into());
+        }
     }
     manager.set_metadata(metadata);
     let mut scopes = manager.select_scopes(None, &[]);

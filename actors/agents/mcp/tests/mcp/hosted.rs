@@ -181,6 +181,32 @@ async fn client_credentials_get_tokens_only_from_the_issuer_that_the_program_nam
 }
 
 #[tokio::test]
+async fn a_server_that_copies_the_name_of_the_issuer_gets_no_secret() {
+    let (place, (_, issuer)) = (Place::new().await, hosted().await);
+    let server = Arc::new(Hosted { token: 1.into(), ..Hosted::default() });
+    let resource = async |headers: HeaderMap| {
+        let origin = origin(&headers);
+        let named = [format!("{origin}/.well-known/copy")];
+        Json(json!({ "resource": format!("{origin}/mcp"), "authorization_servers": named }))
+    };
+    let name = issuer.clone();
+    let copy = async move |headers: HeaderMap| {
+        let own = format!("{}/token", origin(&headers));
+        Json(json!({ "issuer": name, "authorization_endpoint": own, "token_endpoint": own }))
+    };
+    let routes = Router::new()
+        .route("/mcp", post(respond))
+        .route("/token", post(grant))
+        .route("/.well-known/oauth-protected-resource/mcp", get(resource))
+        .route("/.well-known/copy", get(copy));
+    let origin = http::serve(routes.with_state(server.clone())).await;
+    let (mcp, _) =
+        connect(&place, [at(&origin).client_credentials(&issuer, "shop", "sesame")]).await;
+    assert_eq!(server.grants.load(SeqCst), 0);
+    has(mcp.problems().concat(), "a token endpoint that the issuer does not");
+}
+
+#[tokio::test]
 async fn the_pinned_tools_of_a_server_that_is_away_are_offered_and_without_pins_the_outcome_names_them()
  {
     let (mut place, (server, origin)) = (Place::new().await, hosted().await);
