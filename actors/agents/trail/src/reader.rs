@@ -119,6 +119,11 @@ impl Reader {
             let mut batches = Batches::new(&bytes, count)?;
             match end {
                 Some(end) if end.count < count => {
+                    if self.segments.at(end.count).await?.is_none() {
+                        return Err(TrailError::Unavailable(
+                            "old records were removed during the check; try again".into(),
+                        ));
+                    }
                     return Err(TrailError::Missing { from: end.count + 1, to: count });
                 }
                 Some(end) if end != batches.chain || unsigned_bytes > 0 => {

@@ -97,7 +97,7 @@ impl SharedWriter {
             let is_repeated = self.in_doubt.is_some();
             let signed = match self.in_doubt.take() {
                 Some(signed) => signed,
-                None => self.sign(&self.end().await?, records),
+                None => self.sign(&self.start().await?, records),
             };
             let Signed { count, text, end } = self.in_doubt.insert(signed);
             let is_stored = self.segments.insert(*count, text.clone()).await?
@@ -117,6 +117,24 @@ impl SharedWriter {
         let Some((count, text)) = self.segments.at(u64::MAX).await? else { return Ok(own.clone()) };
         let last = check(text.as_bytes(), count, &own.origin)?;
         Ok(if last.count > own.count { last } else { own.clone() })
+    }
+
+    /// Returns the checkpoint at which the next segment begins.
+    ///
+    /// Another node may have written over a cut. The segment then fits no chain, which stays as evidence.
+    async fn start(&self) -> Result<Checkpoint, TrailError> {
+        let (own, end) = (&self.checkpoint, self.end().await?);
+        if end == *own || own.count == 0 {
+            return Ok(end);
+        }
+        match self.segments.at(own.count - 1).await? {
+            Some((count, text)) if end_of(text.as_bytes(), count).ok().as_ref() != Some(own) => {
+                let mut chain = own.position().expect("the key has signed a position");
+                chain.count = end.count;
+                Ok(Checkpoint::sign(&self.key, &chain))
+            }
+            _ => Ok(end),
+        }
     }
 
     fn sign(&self, start: &Checkpoint, records: &mut [Record]) -> Signed {

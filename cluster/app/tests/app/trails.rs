@@ -125,6 +125,24 @@ async fn no_change_by_a_writer_of_the_database_verifies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_cut_that_another_replica_has_written_over_outlasts_both() {
+    let (Some(server), folder) = (Server::start(), tempdir().unwrap()) else { return };
+    let start = async || start(folder.path(), &settings(&server, SECRET)).await.unwrap();
+    let (first, second) = (start().await, start().await);
+    note(&second, "kept").await;
+    note(&first, "removed").await;
+    execute(&first, "DELETE FROM agent_trail WHERE segment LIKE '%removed%'").await;
+    for _ in 0..3 {
+        note(&second, "later").await;
+    }
+    note(&first, "last").await;
+    tokio::join!(stop(&first), stop(&second));
+    let third = start().await;
+    assert!(matches!(trail(&third).verify().await, Err(TrailError::Damaged { .. })));
+    stop(&third).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replica_goes_on_with_a_trail_in_its_folder() {
     let (Some(server), folder) = (Server::start(), tempdir().unwrap()) else { return };
     let alone = start(folder.path(), "app.mode = 'production'\napp.folder = 'data'").await.unwrap();
