@@ -49,9 +49,21 @@ pub(crate) async fn exchange<A: Api>(
     }
 }
 
-/// The parts of the finish reasons after which a repetition may succeed. Any other one would only cost more requests.
-const PASSING: [&str; 7] =
-    ["error", "abort", "cancel", "malformed", "unexpected", "insufficient", "\"other\""];
+/// The finish reasons of the providers after which a repetition may succeed. After any other one, it only costs more.
+const PASSING: [&str; 12] = [
+    "abort",
+    "aborted",
+    "cancelled",
+    "error",
+    "failed",
+    "insufficient_system_resource",
+    "MALFORMED_FUNCTION_CALL",
+    "MALFORMED_RESPONSE",
+    "network_error",
+    "OTHER",
+    "server_error",
+    "UNEXPECTED_TOOL_CALL",
+];
 
 fn answer(
     response: CompletionResponse,
@@ -64,16 +76,16 @@ fn answer(
         Some(FinishReason::Length) => Finish::Length,
         Some(FinishReason::ContentFilter) => Finish::Refused,
         Some(FinishReason::Other(reason)) if reason.contains("RECITATION") => Finish::Refused,
-        Some(other) => {
-            let reason = format!("{other:?}");
-            let text = format!("the finish reason is {reason:.60}");
-            let may_pass = PASSING.iter().any(|it| reason.to_lowercase().contains(it));
+        Some(FinishReason::Other(code)) => {
+            let text = format!("the finish reason is {code:.60}");
+            let may_pass = PASSING.contains(&code.as_str());
             return Err(if may_pass {
                 progress.aborted(text)
             } else {
                 ModelError::Unreadable(text)
             });
         }
+        Some(other) => return Err(progress.aborted(format!("the finish reason is {other:?}"))),
     };
     let input = response.usage.input_tokens.filter(|it| *it > 0);
     let cached = CachedTokens::new(

@@ -2,7 +2,7 @@
 
 use axum::http::HeaderMap;
 use serde_json::{Value, json};
-use umbel_agents::{CachedTokens, Finish, ModelRequest};
+use umbel_agents::{CachedTokens, Finish, ModelError, ModelRequest};
 
 use crate::mock::*;
 use crate::suite::{ask, hi};
@@ -176,4 +176,14 @@ async fn a_blocked_prompt_is_a_refusal() {
     let mock = Mock::<Gemini>::start().await;
     mock.push(Reply::Events(vec![json!({ "promptFeedback": { "blockReason": "SAFETY" } })]));
     assert_eq!(ask(&mock.client(), &hi()).await.unwrap().finish, Finish::Refused);
+}
+
+#[tokio::test]
+async fn an_unknown_finish_reason_is_no_error_that_passes() {
+    let mock = Mock::<Gemini>::start().await;
+    let content = json!({ "role": "model", "parts": [{ "text": "Hi" }] });
+    let last = json!({ "candidates": [{ "content": content, "finishReason": "NO_IMAGE" }] });
+    mock.push(Reply::Events(vec![last]));
+    let error = ask(&mock.client(), &hi()).await.unwrap_err();
+    assert!(matches!(error, ModelError::Unreadable(_)), "{error}");
 }
