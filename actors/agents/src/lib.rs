@@ -83,6 +83,7 @@ pub mod model;
 mod outage;
 mod outcome;
 mod output;
+mod peers;
 mod places;
 pub mod policy;
 mod pool;
@@ -167,6 +168,7 @@ pub mod __private {
     pub use crate::description::{describe, parse};
     pub use crate::expectation::{Expectation, Judged, concluded};
     pub use crate::handle::guest_prefix;
+    pub use crate::peers::Peers;
     pub use crate::router::{Publications, Router, ServeNode};
     pub use crate::schedule::Schedule;
 }

@@ -6,17 +6,13 @@ use futures_util::stream::BoxStream;
 use serde_json::Value;
 use umbel_actors::{Overflow, SupervisorRef};
 
+use crate::peers::Peers;
 use crate::{AgentError, BoxFuture, Prompt, Publication, Status, Verdict};
 
 /// The way to agents on other nodes.
-pub trait Router: Send + Sync + 'static {
+pub trait Router: Peers {
     /// Returns whether it carries requests after this node's agents have stopped.
     fn outlasts_agents(&self) -> bool {
-        false
-    }
-
-    /// Returns whether this node is linked with another one.
-    fn has_peers(&self) -> bool {
         false
     }
 
@@ -76,21 +72,11 @@ pub trait Router: Send + Sync + 'static {
         serve: ServeNode,
     ) -> BoxFuture<'a, Result<(), String>>;
 
-    /// Returns the names of the other nodes that offer sandboxes.
-    fn nodes_with_sandboxes(&self) -> Vec<String>;
-
-    /// Sends a request to the sandboxes of such a node, once. It was not sent after [`AgentError::Stopped`].
-    fn ask_node<'a>(
-        &'a self,
-        node: &'a str,
-        request: Value,
-    ) -> BoxFuture<'a, Result<Value, AgentError>>;
-
     /// Calls [`AgentRef::expire`](crate::AgentRef::expire) on the agent's node.
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>>;
 }
 
-/// The function that answers a request of [`Router::ask_node`].
+/// The function that answers a request of [`Peers::ask_node`].
 pub type ServeNode =
     Arc<dyn Fn(Value) -> BoxFuture<'static, Result<Value, AgentError>> + Send + Sync>;
 

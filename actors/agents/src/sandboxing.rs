@@ -25,11 +25,14 @@ use self::departure::Commands;
 use self::record::Record;
 pub(crate) use self::request::Found;
 use crate::output::ToolError;
-use crate::router::Router;
-use crate::store::SessionStore;
+use crate::peers::Peers;
+use crate::store::{SessionStore, StoreError};
 
 /// Time for which a sandbox is searched before it counts as lost. It covers a link that is made again.
 const LOST_AFTER: Duration = Duration::from_secs(10);
+
+/// Number of lost sandboxes whose ids an agent's journal keeps.
+const LOST_MAX: usize = 16;
 
 const SEARCH_EVERY: Duration = Duration::from_millis(500);
 
@@ -37,7 +40,7 @@ const SEARCH_EVERY: Duration = Duration::from_millis(500);
 pub(crate) struct Sandboxing {
     system: System,
     store: Arc<dyn SessionStore>,
-    router: Option<Arc<dyn Router>>,
+    cluster: Option<Arc<dyn Peers>>,
     /// The locks of the journals that are in use, by the ids of their agents.
     locks: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
     commands: Mutex<Commands>,
@@ -64,9 +67,9 @@ impl Sandboxing {
     pub(crate) fn new(
         system: System,
         store: Arc<dyn SessionStore>,
-        router: Option<Arc<dyn Router>>,
+        cluster: Option<Arc<dyn Peers>>,
     ) -> Self {
-        Self { system, store, router, locks: Mutex::default(), commands: Mutex::default() }
+        Self { system, store, cluster, locks: Mutex::default(), commands: Mutex::default() }
     }
 
     /// Returns the agent's sandbox if it `fits`. Otherwise it records a new one of this node.
@@ -82,15 +85,20 @@ impl Sandboxing {
         let mut record = Record::read(&*self.store, need.agent_id).await.map_err(store_failed)?;
         let recorded = record.sandboxes.get(&need.at).cloned();
         let (found, saved) = loop {
-            let found = self.find(sandboxes, &owner, recorded.as_deref()).await?;
-            let saved = match (&found, &recorded) {
-                (None, Some(id)) => {
-                    files::find(&*self.store, &owner, id).await.map_err(store_failed)?
-                }
-                _ => None,
+            let may_move = recorded.is_some() && self.cluster.is_some();
+            // A node that saves a sandbox no longer offers it, so the files are read first.
+            let saved = match recorded.as_ref().filter(|id| may_move || sandboxes.get(id).is_none())
+            {
+                Some(id) => files::find(&*self.store, &owner, id).await.map_err(store_failed)?,
+                None => None,
             };
-            let may_appear = recorded.is_some() && self.router.is_some();
-            if found.is_some() || saved.is_some() || !may_appear || since.elapsed() >= LOST_AFTER {
+            let found = self.find(sandboxes, &owner, recorded.as_deref()).await?;
+            if found.is_some() && saved.is_some() {
+                // The sandbox has outlasted its node's leave, and its files are about to change.
+                files::remove(&*self.store, &owner, saved.as_ref()).await.map_err(store_failed)?;
+                break (found, None);
+            }
+            if found.is_some() || saved.is_some() || !may_move || since.elapsed() >= LOST_AFTER {
                 break (found, saved);
             }
             sleep(SEARCH_EVERY).await;
@@ -114,6 +122,8 @@ impl Sandboxing {
                     (None, None)
                         if recorded.is_some() || (need.has_run && record.sandboxes.is_empty()) =>
                     {
+                        record.lost.extend(recorded.clone());
+                        record.lost.drain(..record.lost.len().saturating_sub(LOST_MAX));
                         Some("it has expired, or its node has ended".into())
                     }
                     (None, None) => None,
@@ -124,6 +134,7 @@ impl Sandboxing {
         };
         if recorded.as_ref() != Some(&found.id) {
             record.has_strays |= loss.is_some();
+            record.losses.extend(loss.clone().map(|why| (need.at, why)));
             record.kind = need.kind.into();
             record.sandboxes.insert(need.at, found.id.clone());
             record.write(&*self.store, need.agent_id, None).await.map_err(store_failed)?;
@@ -133,7 +144,17 @@ impl Sandboxing {
         {
             tracing::warn!(target: "umbel::agent", %why, "the saved files of a sandbox stay until its agent is forgotten");
         }
-        Ok(Located { found, loss })
+        Ok(Located { found, loss: record.losses.remove(&need.at) })
+    }
+
+    /// Notes that a command has reported the loss. After a failure, the next command reports it again.
+    pub(crate) async fn reported(&self, need: &Need<'_>) -> Result<(), StoreError> {
+        let _lock = self.lock(need.agent_id).await;
+        let mut record = Record::read(&*self.store, need.agent_id).await?;
+        match record.losses.remove(&need.at) {
+            Some(_) => record.write(&*self.store, need.agent_id, None).await,
+            None => Ok(()),
+        }
     }
 
     /// Fills a new sandbox with saved files. Returns the reason if they are lost.
@@ -166,10 +187,12 @@ impl Sandboxing {
         agent_id: &str,
     ) -> Result<(), String> {
         let _lock = self.lock(agent_id).await;
-        // A journal that cannot be read must be removable, too.
-        let record = Record::read(&*self.store, agent_id).await;
-        let mut record =
-            record.unwrap_or_else(|_| Record { has_strays: true, ..Record::default() });
+        let mut record = match Record::read(&*self.store, agent_id).await {
+            Ok(record) => record,
+            // Only a cluster saves files, so a damaged journal of a single node names none.
+            Err(_) if self.cluster.is_none() => Record::default(),
+            Err(why) => return Err(why.to_string()),
+        };
         let removed = self.terminate_everywhere(sandboxes, agent_id).await?;
         for (at, id) in &record.sandboxes {
             let owner = owner(agent_id, *at);
@@ -180,7 +203,7 @@ impl Sandboxing {
                 .map_err(|why| why.to_string())?;
             record.has_strays |= saved.is_none() && !removed.contains(id);
         }
-        let done = if record.has_strays && self.router.is_some() {
+        let done = if record.has_strays && self.cluster.is_some() {
             let mark = Record { is_forgotten: true, has_strays: true, ..Record::default() };
             mark.write(&*self.store, agent_id, Some(self.now_ms())).await
         } else {
@@ -216,6 +239,6 @@ fn parts_of(owner: &str) -> Option<(&str, usize)> {
     Some((agent_id, at.parse().ok()?))
 }
 
-fn store_failed(why: crate::store::StoreError) -> ToolError {
+fn store_failed(why: StoreError) -> ToolError {
     ToolError::unavailable(format!("the store of sessions has failed: {why}"))
 }

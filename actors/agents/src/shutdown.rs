@@ -28,7 +28,7 @@ impl Staged for Runtime {
         if self.has_modules() {
             &[Stage::Requests, Stage::Work]
         } else if self.router.is_some() && self.setup().has_sandboxes() {
-            &[Stage::Requests]
+            &[Stage::Work]
         } else {
             &[]
         }
@@ -37,7 +37,7 @@ impl Staged for Runtime {
     fn stop(self: Arc<Self>, stage: Stage, deadline: Deadline) -> BoxFuture<'static, Vec<String>> {
         Box::pin(async move {
             if !self.has_modules() {
-                return self.save_sandboxes(deadline.work).await;
+                return self.save_sandboxes(deadline.hooks).await;
             }
             if stage == Stage::Requests {
                 // A request may wait for a turn, so this cannot wait for its own stage.
@@ -76,6 +76,8 @@ impl Runtime {
         sleep(left / 2).await;
         self.is_draining.store(true, Ordering::SeqCst);
         let _ = timeout_at(last, self.wait_for(|_, _| true)).await;
+        #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+        self.sandboxing.refuse_commands();
         self.halt.send_modify(|halt| *halt = Halt::Turns.max(*halt));
         sleep_until(last).await;
         self.halt.send_replace(Halt::Requests);

@@ -114,7 +114,7 @@ impl AgentsBuilder {
                 sandboxing: Arc::new(crate::sandboxing::Sandboxing::new(
                     system.clone(),
                     store.clone(),
-                    router.clone(),
+                    router.clone().map(|it| it as _),
                 )),
                 system,
                 name: tree.name().into(),

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::future::join_all;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 use umbel_sandboxes::__private::has_state_directory;
 use umbel_sandboxes::{SandboxRef, Sandboxes, State};
@@ -53,6 +54,11 @@ impl Sandboxing {
         Ok(Running(self, owner))
     }
 
+    /// Lets no further command begin, whichever node asks.
+    pub(crate) fn refuse_commands(&self) {
+        self.commands.lock().is_leaving = true;
+    }
+
     /// Saves the sandboxes of some kinds for the next node, and ends them. Returns a line if any is lost.
     ///
     /// The last node keeps those that outlast its agents.
@@ -63,17 +69,16 @@ impl Sandboxing {
         until: Instant,
     ) -> Option<String> {
         let would_be_lost = self.system.is_ending() && !has_state_directory(sandboxes);
-        if !self.router.as_ref().is_some_and(|it| it.has_peers() || would_be_lost) {
+        if !self.cluster.as_ref().is_some_and(|it| it.has_peers() || would_be_lost) {
             return None;
         }
-        self.commands.lock().is_leaving = true;
-        let has_kind = &has_kind;
-        let saves = stream::iter(owned(sandboxes)).map(|(owner, sandbox)| async move {
-            let saved = timeout_at(until, self.save(&owner, &sandbox, has_kind)).await;
+        self.refuse_commands();
+        let (has_kind, slots) = (&has_kind, &Semaphore::new(SAVES_MAX));
+        let saves = owned(sandboxes).into_iter().map(|(owner, sandbox)| async move {
+            let saved = timeout_at(until, self.save(&owner, &sandbox, has_kind, slots)).await;
             saved.unwrap_or_else(|_| Err("the time was too short".into())).err()
         });
-        let failures = saves.buffer_unordered(SAVES_MAX).filter_map(std::future::ready);
-        let failures: Vec<_> = Box::pin(failures.collect()).await;
+        let failures = Vec::from_iter(join_all(saves).await.into_iter().flatten());
         Some(format!(
             "sandboxes whose files were not saved: {}; {}",
             failures.len(),
@@ -86,11 +91,13 @@ impl Sandboxing {
         owner: &str,
         sandbox: &SandboxRef,
         has_kind: &(impl Fn(&str) -> bool + Sync),
+        slots: &Semaphore,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let (agent_id, at) = parts_of(owner).expect("only such owners are listed");
         while self.commands.lock().running.contains_key(owner) {
             sleep(CHECK_EVERY).await;
         }
+        let _slot = slots.acquire().await?;
         let record = self.read(agent_id).await?;
         let is_current = record.sandboxes.get(&at).is_some_and(|id| id == sandbox.id());
         if is_current && has_kind(&record.kind) {
@@ -100,11 +107,12 @@ impl Sandboxing {
         Ok(())
     }
 
-    /// Ends the sandboxes of agents that were forgotten while this node was away, and removes old marks.
+    /// Ends the sandboxes that were forgotten or replaced while this node was away, and removes old marks.
     pub(crate) async fn sweep(&self, sandboxes: &Sandboxes) -> Result<(), StoreError> {
         for (owner, sandbox) in owned(sandboxes) {
             let (agent_id, _) = parts_of(&owner).expect("only such owners are listed");
-            if self.read(agent_id).await?.is_forgotten {
+            let record = self.read(agent_id).await?;
+            if record.is_forgotten || record.lost.iter().any(|id| id == sandbox.id()) {
                 sandbox.terminate().await.map_err(|why| StoreError::Failed(why.to_string()))?;
             }
         }

@@ -17,6 +17,10 @@ pub(super) struct Record {
     pub(super) kind: String,
     /// The id of the sandbox for each position of a template.
     pub(super) sandboxes: BTreeMap<usize, String>,
+    /// The reason of each loss that no command has reported yet, by the same positions.
+    pub(super) losses: BTreeMap<usize, String>,
+    /// The ids of the last sandboxes that have counted as lost. A node that has one ends it.
+    pub(super) lost: Vec<String>,
     /// True if a sandbox was given up, which a node may still have.
     pub(super) has_strays: bool,
     /// True if each node must remove the agent's sandboxes.

@@ -179,7 +179,7 @@ impl Sandboxing {
         id: Option<&str>,
     ) -> Result<Option<Found>, Refusal> {
         // The program may have made a newer one. Without the recorded one, a node of a cluster may have an older one.
-        let may_have_it = self.router.is_none() || id.is_none_or(|id| sandboxes.get(id).is_some());
+        let may_have_it = self.cluster.is_none() || id.is_none_or(|id| sandboxes.get(id).is_some());
         let Some(sandbox) = sandboxes.of_agent(owner).filter(|_| may_have_it) else {
             return Ok(None);
         };
@@ -225,7 +225,7 @@ impl Sandboxing {
     }
 
     fn peers(&self) -> Vec<String> {
-        self.router.as_ref().map(|it| it.nodes_with_sandboxes()).unwrap_or_default()
+        self.cluster.as_ref().map(|it| it.nodes_with_sandboxes()).unwrap_or_default()
     }
 
     async fn ask<T: DeserializeOwned>(
@@ -234,10 +234,10 @@ impl Sandboxing {
         request: &Request,
         within: Duration,
     ) -> Result<T, Refusal> {
-        let router = self.router.as_ref().expect("only a router has peers");
+        let cluster = self.cluster.as_ref().expect("only a cluster has other nodes");
         let failed =
             |why: &dyn std::fmt::Display| Refusal::Failed(format!("the node {node}: {why}"));
-        match timeout(within, router.ask_node(node, json!(request)))
+        match timeout(within, cluster.ask_node(node, json!(request)))
             .await
             .map_err(|why| failed(&why))?
         {

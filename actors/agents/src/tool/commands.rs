@@ -194,14 +194,10 @@ impl ToolSource for Commands {
             };
             tracing::warn!(target: "umbel::agent", kind, why, "an agent has lost the files of its sandbox");
             let warning = format!("the earlier files of the sandbox are lost, because {why}");
-            match sandboxing.run(&self.sandboxes, &owner, &found, command, Some(&warning)).await {
-                Ok(text) => Ok(ToolOutput { warnings: vec![warning], ..text.into() }),
-                // A repetition would not know of the loss.
-                Err(ToolError::NotExecuted(_)) => Err(ToolError::NotExecuted(warning)),
-                Err(ToolError::Failed(why) | ToolError::Unknown(why)) => {
-                    Err(ToolError::Unknown(format!("{warning}; then: {why}")))
-                }
-            }
+            let text =
+                sandboxing.run(&self.sandboxes, &owner, &found, command, Some(&warning)).await?;
+            let _ = sandboxing.reported(&need).await;
+            Ok(ToolOutput { warnings: vec![warning], ..text.into() })
         })
     }
 

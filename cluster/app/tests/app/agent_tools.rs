@@ -14,7 +14,7 @@ use umbel::app::{AppBuilder, Register};
 use umbel::database::sqlx;
 use umbel::mcp::McpServer;
 use umbel::modules::Dependents;
-use umbel::sandboxes::{SandboxesOptions, Template};
+use umbel::sandboxes::{SandboxesOptions, State, Template};
 use umbel_testkit::agents::{has, lenient, obedient, say, until};
 
 use crate::fixture::{self, stop};
@@ -146,6 +146,15 @@ async fn a_loss_is_told_once_to_the_model_and_the_caller() {
     assert_eq!(run(&app, 0, "touch notes").await.warnings, [""; 0]);
     let all = app.sandboxes("shop").unwrap();
     all.get(&all.list()[0].id).unwrap().terminate().await.unwrap();
+    // The loss is still told after a command that has no result.
+    let agent = app.agent("analyst", "0").unwrap();
+    let cancelled = agent.begin(r#"run {"command": "touch begun; sleep 50"}"#).await.unwrap();
+    until(async || all.list().iter().any(|it| it.status == State::Running)).await;
+    let new = all.list().into_iter().find(|it| it.status == State::Running).unwrap();
+    let new = all.get(&new.id).unwrap();
+    until(async || new.run(["ls"]).await.unwrap().stdout.contains("begun")).await;
+    agent.cancel().await.unwrap();
+    cancelled.outcome().await.unwrap();
     let outcome = run(&app, 0, "ls notes").await;
     assert!(
         outcome.text.starts_with(r#"{"warning":"the earlier files of the sandbox are lost"#),

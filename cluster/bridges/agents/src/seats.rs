@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::sync::{Mutex, OnceCell, SetOnce};
 use tokio::time::{Instant, sleep};
 use umbel_actors::{Overflow, SupervisorRef};
-use umbel_agents::__private::{Publications, Router, ServeNode, digest};
+use umbel_agents::__private::{Peers, Publications, Router, ServeNode, digest};
 use umbel_agents::{AgentError, BoxFuture, Prompt, Publication, Status, Verdict};
 use umbel_cluster::{Node, TopicError};
 use umbel_ownership::Entities;
@@ -163,13 +163,29 @@ impl Seats {
     }
 }
 
+impl Peers for Seats {
+    fn has_peers(&self) -> bool {
+        !self.node.linked().is_empty()
+    }
+
+    fn nodes_with_sandboxes(&self) -> Vec<String> {
+        sandboxes::others(&self.node, &self.sandboxes).into_iter().map(|it| it.0).collect()
+    }
+
+    fn ask_node<'a>(
+        &'a self,
+        node: &'a str,
+        request: Value,
+    ) -> BoxFuture<'a, Result<Value, AgentError>> {
+        Box::pin(async move {
+            self.attempt(&format!("{NODE}{node}"), &Order::Relay(request), AgentError::Denied).await
+        })
+    }
+}
+
 impl Router for Seats {
     fn outlasts_agents(&self) -> bool {
         self.departure.has_begun()
-    }
-
-    fn has_peers(&self) -> bool {
-        !self.node.linked().is_empty()
     }
 
     fn deliver<'a>(
@@ -252,20 +268,6 @@ impl Router for Seats {
         let offer =
             || sandboxes::offer(&self.node, tree, &self.sandboxes, self.keyring.clone(), serve);
         Box::pin(async move { self.offered.get_or_try_init(offer).await.copied() })
-    }
-
-    fn nodes_with_sandboxes(&self) -> Vec<String> {
-        sandboxes::others(&self.node, &self.sandboxes).into_iter().map(|it| it.0).collect()
-    }
-
-    fn ask_node<'a>(
-        &'a self,
-        node: &'a str,
-        request: Value,
-    ) -> BoxFuture<'a, Result<Value, AgentError>> {
-        Box::pin(async move {
-            self.attempt(&format!("{NODE}{node}"), &Order::Relay(request), AgentError::Denied).await
-        })
     }
 
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>> {
