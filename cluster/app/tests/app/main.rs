@@ -1,6 +1,7 @@
 //! Tests of whole applications.
 
 mod agent_ends;
+mod agent_formats;
 mod agent_replicas;
 mod agent_tools;
 mod agents;
