@@ -58,10 +58,10 @@ async fn start(folder: &Path, pier: &'static str) -> Result<App, AppError> {
                     let pilot = pilot.clone();
                     async move { pilot.can_see().await.unwrap_or(false) }
                 });
-                Offer::new().check(check).health(HealthConfig {
-                    interval: Duration::from_secs(1),
-                    ..HealthConfig::default()
-                })
+                let interval = Duration::from_secs(3);
+                Offer::new()
+                    .check(check)
+                    .health(HealthConfig { interval, ..HealthConfig::default() })
             },
         );
         Ok(())

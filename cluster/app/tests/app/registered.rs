@@ -40,7 +40,7 @@ async fn a_registered_actor_is_found_from_another_node_through_restarts_and_relo
     let harbour = fixture::app("shop", folder.path(), "").register(move |module| {
         let (generation, checked) = (module.generation(), checked.clone());
         let check = HealthCheck::custom(move || std::future::ready(checked.load(SeqCst)));
-        let health = HealthConfig { interval: Duration::from_secs(1), ..HealthConfig::default() };
+        let health = HealthConfig { interval: Duration::from_secs(3), ..HealthConfig::default() };
         module.registered_with(
             "pilot",
             move || Pilot { generation },
