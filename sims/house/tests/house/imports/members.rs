@@ -390,6 +390,8 @@ pub(super) const TABLE: &[Member] = &[
             "umbel-cluster-durable",
             "umbel-cluster-modules",
             "umbel-code",
+            "umbel-mcp",
+            "umbel-sandboxes",
             "umbel-database",
             "umbel-derive",
             "umbel-durable",
