@@ -49,21 +49,23 @@ pub(crate) async fn exchange<A: Api>(
     }
 }
 
-/// The finish reasons of the providers after which a repetition may succeed. After any other one, it only costs more.
-const PASSING: [&str; 12] = [
-    "abort",
-    "aborted",
-    "cancelled",
-    "error",
-    "failed",
-    "insufficient_system_resource",
-    "MALFORMED_FUNCTION_CALL",
-    "MALFORMED_RESPONSE",
-    "network_error",
-    "OTHER",
-    "server_error",
-    "UNEXPECTED_TOOL_CALL",
-];
+/// Returns the meaning of a finish reason that only some providers have.
+fn finish_of(code: &str, progress: &Progress) -> Result<Finish, ModelError> {
+    let text = format!("the finish reason is {code:.60}");
+    match code {
+        "RECITATION" | "IMAGE_RECITATION" => Ok(Finish::Refused),
+        // The chat protocol.
+        "abort" | "aborted" | "error" | "insufficient_system_resource" | "network_error" | "server_error"
+        // Responses.
+        | "cancelled" | "failed" | "in_progress" | "incomplete" | "queued"
+        // Gemini.
+        | "MALFORMED_FUNCTION_CALL" | "MALFORMED_RESPONSE" | "OTHER" | "UNEXPECTED_TOOL_CALL" => {
+            Err(progress.aborted(text))
+        }
+        // A repetition would only cost more.
+        _ => Err(ModelError::Unreadable(text)),
+    }
+}
 
 fn answer(
     response: CompletionResponse,
@@ -75,16 +77,7 @@ fn answer(
         None | Some(FinishReason::Stop | FinishReason::ToolCalls) => Finish::Complete,
         Some(FinishReason::Length) => Finish::Length,
         Some(FinishReason::ContentFilter) => Finish::Refused,
-        Some(FinishReason::Other(reason)) if reason.contains("RECITATION") => Finish::Refused,
-        Some(FinishReason::Other(code)) => {
-            let text = format!("the finish reason is {code:.60}");
-            let may_pass = PASSING.contains(&code.as_str());
-            return Err(if may_pass {
-                progress.aborted(text)
-            } else {
-                ModelError::Unreadable(text)
-            });
-        }
+        Some(FinishReason::Other(code)) => finish_of(&code, progress)?,
         Some(other) => return Err(progress.aborted(format!("the finish reason is {other:?}"))),
     };
     let input = response.usage.input_tokens.filter(|it| *it > 0);
