@@ -18,6 +18,9 @@ use crate::{Anchor, Checkpoint, Entry, Reader, Record, TrailError, digest};
 /// The beginning of each line of a sealed key, and the salt of the derivations.
 const KEY_FORMAT: &str = "umbel-sealed-trail-key 1";
 
+/// Number of secrets that keep opening the key, beside those of the node that has started last.
+const OTHER_SECRETS_MAX: usize = 8;
+
 /// The place of a shared trail, and the secrets that its nodes have.
 #[derive(Clone)]
 pub struct SharedTrail {
@@ -87,7 +90,10 @@ impl SharedWriter {
             let entry = Entry::new("create", &trail.name, "done");
             writer.write(&mut [Record { number: 1, time_ms: now_ms, entry }]).await?;
         }
-        writer.segments.set_key(trail.seal(&seed)).await?;
+        writer
+            .segments
+            .set_key(trail.seal(&seed) + &trail.lines_of_others(sealed.as_deref()))
+            .await?;
         Ok((writer, reader))
     }
 
@@ -127,8 +133,10 @@ impl SharedWriter {
         if end == *own || own.count == 0 {
             return Ok(end);
         }
-        match self.segments.at(own.count - 1).await? {
-            Some((count, text)) if end_of(text.as_bytes(), count).ok().as_ref() != Some(own) => {
+        let stored = self.segments.at(own.count - 1).await?;
+        match stored.and_then(|(count, text)| end_of(text.as_bytes(), count).ok()) {
+            // A gap is evidence by itself.
+            Some(other) if other.count >= own.count && other != *own => {
                 let mut chain = own.position().expect("the key has signed a position");
                 chain.count = end.count;
                 Ok(Checkpoint::sign(&self.key, &chain))
@@ -186,6 +194,12 @@ impl SharedTrail {
             format!("{KEY_FORMAT} {nonce}{}\n", hex::encode(data))
         };
         self.secrets.iter().map(line).collect()
+    }
+
+    /// Returns the newest lines of a sealed key that only other secrets open. Replicas with those may start next.
+    fn lines_of_others(&self, text: Option<&str>) -> String {
+        let others = text.unwrap_or_default().lines().filter(|it| self.unseal(it).is_none());
+        others.take(OTHER_SECRETS_MAX).flat_map(|line| [line, "\n"]).collect()
     }
 
     fn unseal(&self, text: &str) -> Option<[u8; 32]> {

@@ -67,7 +67,9 @@ async fn replicas_write_one_trail_that_outlasts_them_and_a_change_of_their_secre
         }
     };
     join_all([0, 1].map(write)).await;
+    // A replica of the former deploy may restart last.
     stop(&old[0]).await;
+    stop(&start(SECRET).await.unwrap()).await;
     let new = start(NEW_SECRET).await.unwrap();
     stop(&old[1]).await;
     let mut found = notes(&new).await;
@@ -76,7 +78,7 @@ async fn replicas_write_one_trail_that_outlasts_them_and_a_change_of_their_secre
     assert_eq!(found, Vec::from_iter(all));
     assert_eq!(folder.path().read_dir().unwrap().count(), 0);
     stop(&new).await;
-    has(start(SECRET).await.unwrap_err(), "no secret of this node opens its key");
+    has(start(&"stranger".repeat(4)).await.unwrap_err(), "no secret of this node opens its key");
 }
 
 #[tokio::test(flavor = "multi_thread")]
