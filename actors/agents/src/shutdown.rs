@@ -77,7 +77,9 @@ impl Runtime {
         self.is_draining.store(true, Ordering::SeqCst);
         let _ = timeout_at(last, self.wait_for(|_, _| true)).await;
         #[cfg(all(feature = "sandboxes", target_os = "linux"))]
-        self.sandboxing.refuse_commands();
+        if self.has_next_node() {
+            self.sandboxing.refuse_commands();
+        }
         self.halt.send_modify(|halt| *halt = Halt::Turns.max(*halt));
         sleep_until(last).await;
         self.halt.send_replace(Halt::Requests);

@@ -194,8 +194,16 @@ impl ToolSource for Commands {
             };
             tracing::warn!(target: "umbel::agent", kind, why, "an agent has lost the files of its sandbox");
             let warning = format!("the earlier files of the sandbox are lost, because {why}");
-            let text =
-                sandboxing.run(&self.sandboxes, &owner, &found, command, Some(&warning)).await?;
+            let text = match sandboxing
+                .run(&self.sandboxes, &owner, &found, command, Some(&warning))
+                .await
+            {
+                // The model may answer without another command.
+                Err(ToolError::Unknown(why)) => {
+                    Err(ToolError::Unknown(format!("{warning}; then: {why}")))
+                }
+                result => result,
+            }?;
             let _ = sandboxing.reported(&need).await;
             Ok(ToolOutput { warnings: vec![warning], ..text.into() })
         })
