@@ -12,7 +12,7 @@ use umbel::app::Register;
 use umbel::modules::{Dependents, Failure, Module, ModuleContext, Registration};
 use umbel::ownership::{EntityContext, EntityOptions};
 use umbel::services::ServiceHost;
-use umbel_testkit::agents::{MINUTE, Pay, Shop, approval, has, lenient, say};
+use umbel_testkit::agents::{MINUTE, Pay, Shop, approval, lenient, say};
 use umbel_testkit::holds_within;
 
 use crate::machine::{Machine, on_machines, stop};
@@ -194,7 +194,7 @@ fn nodes_that_end_together_do_not_wait_for_the_agents_of_each_other() {
 }
 
 #[test]
-fn a_turn_that_outlasts_the_shutdown_is_in_the_report() {
+fn a_call_of_a_model_that_outlasts_the_shutdown_is_no_loss() {
     on_machines(1, |machine| async move {
         let model = || Script::new().echoes().delay(60 * MINUTE);
         let app =
@@ -202,6 +202,6 @@ fn a_turn_that_outlasts_the_shutdown_is_in_the_report() {
         let app = machine.start(app).await;
         app.agent("desk", "ada").unwrap().begin("hello").await.unwrap().detach();
         let report = app.shutdown(Duration::from_secs(1)).await;
-        has(report, "agents/shop/desk (turns that were cut off");
+        assert!(report.is_clean(), "{report}");
     });
 }
