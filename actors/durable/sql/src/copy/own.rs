@@ -16,7 +16,7 @@ const HISTORY: &str = "SELECT module, CAST(version AS TEXT) AS number FROM umbel
     WHERE module NOT LIKE 'umbel-durable%' AND module <> 'umbel-members' ORDER BY version";
 
 /// The modules of agents. Their migrations read no other table, so the target may have them alone.
-const AGENTS: [&str; 2] = ["agent_notes", "agent_sessions"];
+const AGENTS: [&str; 3] = ["agent_notes", "agent_sessions", "agent_trails"];
 
 /// Returns the class, name and table of each object. A shadow table is a part of its virtual table.
 const SOURCE_OBJECTS: &str = "SELECT type, name, lower(tbl_name) FROM sqlite_schema
