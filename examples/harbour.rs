@@ -89,8 +89,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let pilot = PilotRef::follow(north.node(), "pilot");
     println!("{}", pilot.guide("Pequod".into()).await?);
     println!("the call fails: {}", pilot.guide("Flying Dutchman".into()).await.unwrap_err());
-    pilots(&north, 2).await;
-    println!("after the restart: {}", pilot.guide("Nautilus".into()).await?);
+    let answer = loop {
+        match pilot.guide("Nautilus".into()).await {
+            // This request has reached the mailbox of the failed actor, so it is safe to repeat.
+            Err(why) if why.was_not_handled() => {
+                tokio::time::sleep(Duration::from_millis(10)).await
+            }
+            answer => break answer?,
+        }
+    };
+    println!("after the restart: {answer}");
 
     // A topic reaches the subscribers on all nodes.
     let mut warnings = south.node().topic::<Fog>("fog")?.subscribe()?;
