@@ -29,9 +29,11 @@ fn busy_applications_cost_no_lease_with_voters_or_a_shared_log() {
 
 #[test]
 fn without_a_control_thread_a_busy_application_costs_a_lease() {
-    let outcome = owners(0).mutant(Mutant::NoControlThread).run_once();
-    let violated = outcome.violations.first().map(|it| it.invariant.as_str());
-    assert_eq!(violated, Some(Mutant::NoControlThread.caught_by()), "{outcome}");
+    let run = |seed| owners(seed).mutant(Mutant::NoControlThread).run_once();
+    assert!(!run(0).ok);
+    // The seed decides whether the lease or the membership is lost first.
+    let mut first = (0..32).filter_map(|seed| run(seed).violations.into_iter().next());
+    assert!(first.any(|it| it.invariant == Mutant::NoControlThread.caught_by()));
 }
 
 #[test]

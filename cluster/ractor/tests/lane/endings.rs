@@ -51,8 +51,8 @@ async fn a_node_that_is_killed_leaks_no_task_actor_socket_or_group() {
     check_for_leaks(async |shop| {
         let owner = shop.lane.node_server().unwrap().try_get_supervisor().unwrap();
         let root = owner.try_get_supervisor().unwrap();
-        // The owner of the server and the coordinator are killed, so neither can clean up.
-        assert_eq!(root.get_children().len(), 2);
+        // The owner of the server, the coordinator and the registry's supervisor are killed, so none can clean up.
+        assert_eq!(root.get_children().len(), 3);
         root.get_children().iter().for_each(ractor::ActorCell::kill);
         shop.node.system().shutdown(LONG).await;
     })

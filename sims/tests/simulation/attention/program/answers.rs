@@ -94,7 +94,8 @@ async fn a_kind_has_the_past_rates_of_all_nodes_and_a_child_its_back_off() {
     let rates = &ask(&pair.a, Request::get("actors")).await.data.kinds[0].rates;
     assert_eq!((rates[2], rates.last()), (10, Some(&30)));
     let tree = ask(&pair.a, Request::get("tree")).await.data.tree;
-    assert_eq!((tree[1].backoff_first_ms, tree[1].backoff_max_ms), (100, 10_000));
+    let mail = tree.iter().find(|it| it.name == "mail").unwrap();
+    assert_eq!((mail.backoff_first_ms, mail.backoff_max_ms), (100, 10_000));
 }
 
 #[tokio::test(start_paused = true)]
