@@ -7,8 +7,8 @@ use super::running::{Entry, Gauges, Running};
 /// Number of actors that are read under one lock.
 const STEP: usize = 1024;
 
-/// Number of actors that are kept for each order.
-const TOP: usize = 100;
+/// Number of actors that are kept for each order: the 100 of a list, and room for Umbel's own, which a list leaves out.
+const TOP: usize = 128;
 
 /// Number of actors that a search returns.
 const HITS_MAX: usize = 200;

@@ -390,8 +390,7 @@ async fn among_thousands_of_children_the_busy_one_is_listed_and_any_other_is_fou
     sleep(SECOND * 3).await;
     let actors = ask(&pair.a, Request::get("actors")).await;
     assert_eq!((&*actors.data.actors[0].name, actors.data.actors[0].rate), ("s2400", 10));
-    // The registry's actor is among the 100 that its node has read, and is not listed.
-    assert_eq!((actors.data.actors.len(), actors.left_out), (99, 2400));
+    assert_eq!((actors.data.actors.len(), actors.left_out), (100, 2399));
     assert_eq!(ask(&pair.a, Request::get("actors").named("s123")).await.data.actors.len(), 11);
     let mut request = Request::get("tree").named("sessions/s2000");
     let tree = ask(&pair.a, request.clone()).await.data.tree;
