@@ -32,7 +32,7 @@ pub enum TrailError {
     },
     /// The node had another trail, whose folder is lost or was replaced.
     #[error(
-        "this node's former trail with {records} records is missing; restore its folder, or accept the loss by removing {anchor:?} from the tables agent_record and agent_session"
+        "this node's former trail with {records} records is missing; restore its folder, or accept the loss by removing {anchor:?} from the sessions (in a database, the tables agent_record and agent_session)"
     )]
     #[non_exhaustive]
     Replaced {

@@ -59,7 +59,13 @@ impl Running {
             // The lock of the folder refuses a second development node.
             storage(app, module).await?;
         }
-        Ok(Self::new(builder.launch(Some(module)).await?))
+        // Sessions in the trail's own folder would be lost with it.
+        let has_sessions = builder.has_sessions();
+        let control = builder.launch(Some(module)).await?;
+        if has_sessions {
+            control.anchor_in_sessions(&format!("{}/{module}", app.0.settings.node_name(1)));
+        }
+        Ok(Self::new(control))
     }
 
     #[cfg(feature = "cluster-agents")]
@@ -68,15 +74,19 @@ impl Running {
         module: &str,
         mut builder: AgentsBuilder,
     ) -> Result<Self, Failure> {
-        let is_default = !builder.has_sessions();
         let secret = app.0.settings.cluster.secret.as_ref();
         let storage = match (builder.own_storage(), secret) {
             (Some(own), _) => Some(own),
-            // A replica may have no disk. A trail that it has there goes on.
+            // A replica may have no disk.
             (None, Some(_)) if !folder_of(app, module).join("trail").exists() => None,
-            (None, _) => Some(storage(app, module).await?),
+            (None, Some(_)) => {
+                let folder = folder_of(app, module);
+                tracing::warn!(target: "umbel::agent", folder = %folder.display(), "this replica continues the audit trail in its folder, whose loss no other replica would notice; archive that folder, so that the replica writes the trail in the database");
+                Some(storage(app, module).await?)
+            }
+            (None, None) => Some(storage(app, module).await?),
         };
-        if is_default {
+        if !builder.has_sessions() {
             app.require_database()?;
             if let Some(storage) = &storage {
                 refuse_sessions_in(&**storage).await?;
@@ -101,7 +111,7 @@ impl Running {
             Self { membership: Some(membership), ..Self::new(control) }
         };
         // A replica has another name after each start.
-        if is_default && secret.is_none() {
+        if secret.is_none() {
             running.control.anchor_in_sessions(&format!("{}/{module}", app.node().id().name));
         }
         Ok(running)

@@ -1,15 +1,17 @@
 //! The audit trail of replicas in their database, and the loss of a trail in a folder.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tempfile::tempdir;
 use umbel::App;
 use umbel::agents::trail::{Entry, Query, Trail, TrailError};
-use umbel::agents::{Agent, Script};
+use umbel::agents::{Agent, FileSessions, Script, SessionStore};
 use umbel::app::AppError;
 use umbel::database::sqlx::{self, AssertSqlSafe, Executor};
+use umbel::storage::DirStorage;
 use umbel_testkit::agents::{has, lenient, say, until};
 use umbel_testkit::postgres::Server;
 
@@ -178,6 +180,35 @@ async fn the_loss_of_a_folder_fails_the_verification_until_an_operator_accepts_i
     let accept = sqlx::query("DELETE FROM agent_session WHERE agent = $1").bind(anchor);
     accept.execute(app.database().pool()).await.unwrap();
     until(async || !is_reported()).await;
+    trail(&app).verify().await.unwrap();
+    stop(&app).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_programs_own_sessions_report_the_loss_of_a_folder() {
+    let (folder, other) = (tempdir().unwrap(), tempdir().unwrap());
+    let storage = Arc::new(DirStorage::open(other.path()).await.unwrap());
+    let start = async || {
+        let sessions = FileSessions::new(storage.clone()).await.unwrap();
+        let app = fixture::app("shop", folder.path(), "app.mode = 'production'");
+        let app = app.agents(move |it| {
+            let it = it.sessions(sessions.clone()).model(Script::new().echoes());
+            it.policy(lenient()).agent(Agent::new("desk"))
+        });
+        app.start().await.unwrap()
+    };
+    let app = start().await;
+    note(&app, "lost").await;
+    stop(&app).await;
+    let agents = app.folder().join("agents");
+    drop(app);
+    std::fs::remove_dir_all(agents).unwrap();
+
+    let app = start().await;
+    let Err(TrailError::Replaced { anchor, .. }) = trail(&app).verify().await else {
+        panic!("it is whole")
+    };
+    FileSessions::new(storage.clone()).await.unwrap().remove(&anchor).await.unwrap();
     trail(&app).verify().await.unwrap();
     stop(&app).await;
 }
