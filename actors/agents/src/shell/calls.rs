@@ -126,9 +126,10 @@ impl Work {
                     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
                     sandboxing: self.agent.runtime.sandboxing.clone(),
                     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
-                    has_run: self.session.items.iter().flat_map(Item::calls).any(|it| {
-                        it.request.name == tool.name && it.result.is_some() && !it.has_failed
-                    }),
+                    has_run: tool.action == crate::Action::Run
+                        && self.session.items.iter().flat_map(Item::calls).any(|it| {
+                            it.request.name == tool.name && it.result.is_some() && !it.has_failed
+                        }),
                     is_retry: self.outages.failures(at) > 0,
                     is_resumed: self
                         .session

@@ -186,18 +186,14 @@ impl ToolSource for Commands {
             if !found.template.bandwidth.is_within(booked) {
                 tracing::warn!(target: "umbel::agent", sandbox = found.id, "the booked bandwidth is not enforced: set `bandwidth` in the template, and terminate this sandbox");
             }
-            let Some(why) = loss else {
-                return sandboxing
-                    .run(&self.sandboxes, &owner, &found, command, None)
-                    .await
-                    .map(Into::into);
-            };
-            tracing::warn!(target: "umbel::agent", kind, why, "an agent has lost the files of its sandbox");
-            let warning = format!("the earlier files of the sandbox are lost, because {why}");
-            let text = match sandboxing
-                .run(&self.sandboxes, &owner, &found, command, Some(&warning))
-                .await
-            {
+            let warning = loss.map(|why| {
+                tracing::warn!(target: "umbel::agent", kind, why, "an agent has lost the files of its sandbox");
+                format!("the earlier files of the sandbox are lost, because {why}")
+            });
+            let result =
+                sandboxing.run(&self.sandboxes, &owner, &found, command, warning.as_deref()).await;
+            let Some(warning) = warning else { return result.map(Into::into) };
+            let text = match result {
                 // The model may answer without another command.
                 Err(ToolError::Unknown(why)) => {
                     Err(ToolError::Unknown(format!("{warning}; then: {why}")))

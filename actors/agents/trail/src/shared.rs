@@ -81,7 +81,7 @@ impl SharedWriter {
         // Other nodes move the anchors on, so they are read before the end.
         let anchored = reader.anchored().await?.iter().map(|it| it.count).max().unwrap_or(0);
         let mut writer = Self { segments, key, checkpoint, in_doubt: None };
-        writer.checkpoint = writer.end().await?;
+        writer.checkpoint = writer.last_checkpoint().await?;
         let count = writer.checkpoint.count;
         if anchored > count {
             return Err(TrailError::Missing { from: count + 1, to: anchored });
@@ -103,7 +103,7 @@ impl SharedWriter {
             let is_repeated = self.in_doubt.is_some();
             let signed = match self.in_doubt.take() {
                 Some(signed) => signed,
-                None => self.sign(&self.start().await?, records),
+                None => self.sign(&self.next_start().await?, records),
             };
             let Signed { count, text, end } = self.in_doubt.insert(signed);
             let is_stored = self.segments.insert(*count, text.clone()).await?
@@ -117,8 +117,8 @@ impl SharedWriter {
         }
     }
 
-    /// Returns the checkpoint to continue from. If the store has lost its end, the gap stays as evidence.
-    async fn end(&self) -> Result<Checkpoint, TrailError> {
+    /// Returns the last checkpoint of the trail. If the store has lost its end, the gap stays as evidence.
+    async fn last_checkpoint(&self) -> Result<Checkpoint, TrailError> {
         let own = &self.checkpoint;
         let Some((count, text)) = self.segments.at(u64::MAX).await? else { return Ok(own.clone()) };
         let last = check(text.as_bytes(), count, &own.origin)?;
@@ -128,8 +128,8 @@ impl SharedWriter {
     /// Returns the checkpoint at which the next segment begins.
     ///
     /// Another node may have written over a cut. The segment then fits no chain, which stays as evidence.
-    async fn start(&self) -> Result<Checkpoint, TrailError> {
-        let (own, end) = (&self.checkpoint, self.end().await?);
+    async fn next_start(&self) -> Result<Checkpoint, TrailError> {
+        let (own, end) = (&self.checkpoint, self.last_checkpoint().await?);
         if end == *own || own.count == 0 {
             return Ok(end);
         }
