@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::http::request::Parts;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, Implementation, ListToolsResult,
-    PaginatedRequestParams, ProgressNotificationParam, ServerCapabilities, ServerConfig,
+    PaginatedRequestParams, ProgressNotificationParam, ServerCapabilities, ServerConfig, Tool,
 };
 use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler};
@@ -61,6 +61,11 @@ impl ServerHandler for Handler {
     ) -> Result<ListToolsResult, ErrorData> {
         let tools = self.0.offers.values().map(|it| it.tool.clone());
         Ok(ListToolsResult::with_all_items(tools.collect()))
+    }
+
+    /// Returns the schema by which rmcp compares the headers `Mcp-Param-*` with the arguments.
+    fn get_tool(&self, name: &str) -> Option<Tool> {
+        self.0.offers.get(name).map(|it| it.tool.clone())
     }
 
     async fn call_tool(
