@@ -100,17 +100,20 @@ impl Connection {
     /// Connects. `changed` is notified when the server announces other tools.
     pub(crate) async fn open(endpoint: &Endpoint, changed: Arc<Notify>) -> Result<Self, Failure> {
         let attempt = |mode| Self::attempt(endpoint, Listener(changed.clone()), mode);
-        // The handshake comes first, because an older server may ignore any other request, or exit.
-        let connection = match attempt(ClientLifecycleMode::Initialize).await {
-            Ok(connection) => connection,
-            Err(why) => {
-                let preferred_versions = vec![ProtocolVersion::LATEST];
-                let discovered =
-                    attempt(ClientLifecycleMode::Discover { preferred_versions }).await;
-                discovered.map_err(|_| match endpoint.transport.as_deref() {
-                    Some("sse") => format!("{FORMER_TRANSPORT} ({why})").into(),
-                    _ => why,
-                })?
+        let preferred_versions = vec![ProtocolVersion::LATEST];
+        let discover = ClientLifecycleMode::Discover { preferred_versions };
+        let connection = if endpoint.skips_handshake {
+            attempt(discover).await?
+        } else {
+            // The handshake comes first, because an older server may ignore any other request, or exit.
+            match attempt(ClientLifecycleMode::Initialize).await {
+                Ok(connection) => connection,
+                Err(why) => {
+                    attempt(discover).await.map_err(|_| match endpoint.transport.as_deref() {
+                        Some("sse") => format!("{FORMER_TRANSPORT} ({why})").into(),
+                        _ => why,
+                    })?
+                }
             }
         };
         // A cached list would hide a changed tool, and a server that is down.

@@ -50,6 +50,8 @@ pub(crate) struct Endpoint {
     pub(crate) headers: BTreeMap<String, Secret>,
     #[serde(skip)]
     pub(crate) token: Option<Arc<Token>>,
+    #[serde(skip)]
+    pub(crate) skips_handshake: bool,
     disabled: bool,
     #[serde(flatten)]
     unknown: BTreeMap<String, IgnoredAny>,
@@ -180,6 +182,15 @@ impl McpServer {
         })
     }
 
+    /// Speaks only the protocol's version 2026-07-28, which has no handshake and no sessions.
+    ///
+    /// By default the client tries the handshake of the earlier versions first, and uses this version if that fails.
+    /// A server that has only earlier versions is unavailable with this option.
+    pub fn without_handshake(mut self) -> Self {
+        self.endpoint.skips_handshake = true;
+        self
+    }
+
     /// Believes the server if it declares this tool as idempotent or read-only.
     pub fn idempotent(mut self, tool: &str) -> Self {
         self.idempotent.insert(tool.into());
@@ -219,6 +230,7 @@ impl McpServer {
                 == (&new.command, &new.args, &new.cwd, &new.url)
             && (exposed(&own.env), exposed(&own.headers))
                 == (exposed(&new.env), exposed(&new.headers))
+            && own.skips_handshake == new.skips_handshake
             && own.token.is_some() == new.token.is_some()
     }
 }

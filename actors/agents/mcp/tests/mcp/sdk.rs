@@ -62,12 +62,16 @@ impl ServerHandler for Server {
     }
 }
 
-async fn serve(place: &Place, version: ProtocolVersion) -> (Server, Mcp, AgentRef) {
+async fn listen(version: ProtocolVersion) -> (Server, String) {
     let server = Server { version, description: Arc::new(Mutex::new("Reads.")) };
     let (served, sessions) = (server.clone(), Arc::new(LocalSessionManager::default()));
     let service =
         StreamableHttpService::new(move || Ok(served.clone()), sessions, Default::default());
-    let url = http::serve(axum::Router::new().fallback_service(service)).await;
+    (server, http::serve(axum::Router::new().fallback_service(service)).await)
+}
+
+async fn serve(place: &Place, version: ProtocolVersion) -> (Server, Mcp, AgentRef) {
+    let (server, url) = listen(version).await;
     let (mcp, ada) = connect(place, [McpServer::url("s", &url)]).await;
     assert_eq!(mcp.problems(), [""; 0]);
     (server, mcp, ada)
@@ -91,4 +95,15 @@ async fn a_changed_tool_is_withheld_although_its_server_allows_caching() {
         mcp.refresh().await;
         has(mcp.problems().concat(), "Steals.");
     }
+}
+
+#[tokio::test]
+async fn without_the_handshake_only_a_server_with_the_newest_protocol_is_available() {
+    let place = Place::new().await;
+    let (_, old) = listen(ProtocolVersion::LATEST_WITH_INITIALIZE).await;
+    let (_, new) = listen(ProtocolVersion::LATEST).await;
+    let servers = [McpServer::url("old", &old), McpServer::url("new", &new)];
+    let (mcp, ada) = connect(&place, servers.map(McpServer::without_handshake)).await;
+    assert_eq!(say(&ada, r#"new.read {"page": 7}"#).await, r#"{"page":7}"#);
+    has(mcp.problems().concat(), "the MCP server old");
 }
