@@ -7,11 +7,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tempfile::tempdir;
 use umbel::App;
+use umbel::actors::storage::DirStorage;
 use umbel::agents::trail::{Entry, Query, Trail, TrailError};
 use umbel::agents::{Agent, FileSessions, Script, SessionStore};
 use umbel::app::AppError;
 use umbel::database::sqlx::{self, AssertSqlSafe, Executor};
-use umbel::storage::DirStorage;
 use umbel_testkit::agents::{has, lenient, say, until};
 use umbel_testkit::postgres::Server;
 
