@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 
 mod code;
+mod replicas;
 
 use serde_json::{Value, json};
 
