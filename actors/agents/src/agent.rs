@@ -62,7 +62,7 @@ pub struct Agent {
     pub(crate) functions: Vec<FunctionTool>,
     pub(crate) methods: Vec<(String, Bind)>,
     pub(crate) patterns: Vec<String>,
-    /// The patterns from the configuration. Each must match a tool.
+    /// The patterns from the configuration. Each must match a tool, unless a remote server may have it.
     pub(crate) listed: Vec<String>,
     pub(crate) reaches: BTreeSet<(Action, String)>,
     /// The topics, each with the key of a subscriber.

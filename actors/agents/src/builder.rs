@@ -239,6 +239,15 @@ impl AgentsBuilder {
         self.agents.iter().cloned().chain(defined.map(|it| Agent::new(it.0))).collect()
     }
 
+    /// Adds the kinds that only the configuration defines. The log names each, because its name may be misspelt.
+    fn define(&mut self) {
+        let all = self.definitions();
+        for agent in &all[self.agents.len()..] {
+            tracing::info!(target: "umbel::agent", kind = agent.name, "the configuration defines a kind that the program lacks");
+        }
+        self.agents = all;
+    }
+
     fn check(&self) -> Result<(), String> {
         if self.agents.is_empty() || self.config.active_max == 0 {
             return Err(
@@ -367,7 +376,7 @@ impl AgentsBuilder {
         let kind = Kind { agent, pool, fallback, own, shared };
         // A source with a problem may lack tools for now. The health then reports the mark.
         if kind.has_all_tools() {
-            kind.check_marks()?;
+            kind.check_spelling()?;
         }
         Ok(kind)
     }

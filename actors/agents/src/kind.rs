@@ -46,8 +46,34 @@ impl Kind {
         self.shared.iter().all(|it| it.problems().is_empty())
     }
 
+    /// Checks the names of tools for the start. It excuses those that a remote server may have dropped.
+    ///
+    /// A mark is excused only for a tool that the server has had, because it may be mistyped otherwise.
+    pub(crate) fn check_spelling(&self) -> Result<(), String> {
+        let servers = Vec::from_iter(self.shared.iter().flat_map(|it| it.servers()));
+        let may_be_remote = |pattern: &str| {
+            let beginning = pattern.split_once('*').map(|it| it.0);
+            servers.iter().any(|(prefix, _)| {
+                pattern.starts_with(prefix) || beginning.is_some_and(|it| prefix.starts_with(it))
+            })
+        };
+        let was_remote = |mark: &str| {
+            let is_selected = |tool: &str| self.agent.patterns.iter().any(|it| matches(it, tool));
+            servers.iter().flat_map(|it| &it.1).any(|it| matches(mark, it) && is_selected(it))
+        };
+        self.check_names(may_be_remote, was_remote)
+    }
+
     /// Checks that each label applies to a tool. A mistyped name would switch off the protection of private data.
     pub(crate) fn check_marks(&self) -> Result<(), String> {
+        self.check_names(|_| false, |_| false)
+    }
+
+    fn check_names(
+        &self,
+        excuses_listed: impl Fn(&str) -> bool,
+        excuses_mark: impl Fn(&str) -> bool,
+    ) -> Result<(), String> {
         let mut marks = self
             .agent
             .labels
@@ -57,13 +83,15 @@ impl Kind {
             .chain(&self.agent.unawaited)
             .chain(self.agent.needs.iter().map(|it| &it.0));
         let tools = self.tools();
-        let is_unused = |pattern: &&String| !tools.keys().any(|it| matches(pattern, it));
-        if let Some(pattern) = self.agent.listed.iter().find(is_unused) {
+        let is_unused = |pattern: &str| !tools.keys().any(|it| matches(pattern, it));
+        if let Some(pattern) =
+            self.agent.listed.iter().find(|it| is_unused(it) && !excuses_listed(it))
+        {
             return Err(format!(
                 "lists {pattern:?} in the configuration, but there is no such tool"
             ));
         }
-        let unused = marks.find(is_unused);
+        let unused = marks.find(|it| is_unused(it) && !excuses_mark(it));
         unused.map_or(Ok(()), |mark| Err(format!("marks {mark:?}, but has no such tool")))
     }
 

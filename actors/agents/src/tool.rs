@@ -48,6 +48,12 @@ pub trait ToolSource: Send + Sync + 'static {
         None
     }
 
+    /// Returns the remote servers, which may drop tools: the prefix of each one's tools, and the tools that it has had.
+    #[doc(hidden)]
+    fn servers(&self) -> Vec<(String, Vec<String>)> {
+        Vec::new()
+    }
+
     /// Returns the result of an interrupted call if it is known. Never executes the call.
     fn outcome_of(&self, _id: RequestId) -> BoxFuture<'_, Option<ToolResult>> {
         Box::pin(async { None })

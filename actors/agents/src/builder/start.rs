@@ -53,7 +53,7 @@ impl AgentsBuilder {
     /// The future is in a box, so that it is compiled here and not in each program that awaits it.
     pub fn launch(mut self, module: Option<&str>) -> BoxFuture<'_, Result<Control, StartError>> {
         Box::pin(async move {
-            self.agents = self.definitions();
+            self.define();
             self.check().map_err(StartError::Invalid)?;
             if let Some(folder) = self.folder.take().filter(|_| self.storage.is_none()) {
                 let opened = DirStorage::open(folder).await.map_err(StoreError::from)?;
@@ -175,7 +175,7 @@ impl AgentsBuilder {
         }
         self.store = Some(runtime.store.clone());
         self.router = runtime.router.clone();
-        self.agents = self.definitions();
+        self.define();
         self.check().map_err(StartError::Invalid)?;
         self.plan(Some(&former))
     }
