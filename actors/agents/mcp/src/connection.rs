@@ -59,7 +59,7 @@ const FORMER_TRANSPORT: &str = "its type is `sse`, the former transport of MCP, 
 
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 
-/// A request that the server has turned away. Its connection still works.
+/// A request that the server or its gateway has turned away. Its connection still works.
 pub(crate) struct Refusal {
     pub(crate) reason: String,
     /// The time for which the server gets no further request.
@@ -258,19 +258,33 @@ fn refused(why: ClientInitializeError) -> Failure {
 }
 
 impl Refusal {
-    /// Returns the refusal, if the error is one.
+    /// Returns the refusal, if the error shows that the request has not run.
     pub(crate) fn of(why: &ServiceError) -> Option<Self> {
         let ServiceError::TransportSend(why) = why else { return None };
-        let (reason, seconds) = match why.error.downcast_ref()? {
+        let (reason, retry_after) = match why.error.downcast_ref()? {
             HttpError::HttpStatus(it) if it.status == 429 => {
-                let seconds = it.retry_after.as_ref().and_then(|it| it.trim().parse().ok());
-                ("it limits the rate of requests (status 429)".into(), seconds)
+                ("it limits the rate of requests (status 429)".into(), it.retry_after.as_deref())
             }
             HttpError::AuthRequired(_) => ("it refuses the credentials (status 401)".into(), None),
             HttpError::Io(why) => (why.get_ref()?.downcast_ref::<NotRenewed>()?.to_string(), None),
             _ => return None,
         };
-        Some(Self { reason, pause: seconds.map_or(PAUSE, Duration::from_secs).min(PAUSE_MAX) })
+        Some(Self::new(reason, retry_after))
+    }
+
+    /// Returns the outage that the status 502, 503 or 504 shows. The request itself may have run.
+    ///
+    /// A proxy also answers 503 if it loses the server during a request, and `Retry-After` does not rule that out.
+    pub(crate) fn of_gateway(why: &ServiceError) -> Option<Self> {
+        let ServiceError::TransportSend(why) = why else { return None };
+        let HttpError::HttpStatus(it) = why.error.downcast_ref()? else { return None };
+        let reason = format!("it is unavailable (status {})", it.status);
+        (502..=504).contains(&it.status).then(|| Self::new(reason, it.retry_after.as_deref()))
+    }
+
+    fn new(reason: String, retry_after: Option<&str>) -> Self {
+        let seconds = retry_after.and_then(|it| it.trim().parse().ok());
+        Self { reason, pause: seconds.map_or(PAUSE, Duration::from_secs).min(PAUSE_MAX) }
     }
 }
 
@@ -278,7 +292,7 @@ fn was_not_sent(why: &Failure) -> bool {
     matches!(why.downcast_ref(), Some(HttpError::Client(why)) if why.is_connect())
 }
 
-/// Returns the error of a request that was no [`Refusal`].
+/// Returns the error of a request for which [`Refusal::of`] has found nothing.
 pub(crate) fn failed(why: ServiceError) -> ToolError {
     match why {
         // JSON-RPC: an invalid request, method or parameter.

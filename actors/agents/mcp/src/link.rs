@@ -28,6 +28,9 @@ const RELIST_PAUSE: Duration = Duration::from_millis(100);
 /// Interval of listing the tools again. It finds silent changes, and servers that hang.
 const RELIST_EVERY: Duration = Duration::from_secs(60);
 
+/// Interval of listing the tools after a failure, while running calls keep the connection open.
+const RELIST_AFTER_FAILURE: Duration = Duration::from_secs(1);
+
 /// The tool that reads a server's resources. No tool of a server can have this name.
 const RESOURCES: &str = "@resources";
 
@@ -81,13 +84,11 @@ impl Connector {
             sleep(delay).await;
             let since = Instant::now();
             let why = link.serve().await.map_or_else(
-                |why| without_urls(&why.to_string()),
+                |why| shown(&why.to_string()),
                 |()| "the connection was closed".into(),
             );
             tracing::warn!(target: "umbel::mcp", server = link.server.name, why, "an MCP server is unavailable");
-            link.view.send_modify(|view| {
-                (view.peer, view.failure) = (None, Some(why.chars().take(500).collect()))
-            });
+            link.view.send_modify(|view| (view.peer, view.failure) = (None, Some(why)));
             since.elapsed()
         };
         context.pipe_to_self(serve, Lost);
@@ -151,12 +152,21 @@ impl Link {
     }
 
     fn pause(&self, Refusal { reason, pause }: Refusal) {
-        let reason: String = without_urls(&reason).chars().take(500).collect();
+        let reason = shown(&reason);
         self.view.send_modify(|view| {
             if view.refusal.is_none() {
                 tracing::warn!(target: "umbel::mcp", server = self.server.name, reason, "an MCP server refuses requests");
             }
             view.refusal = Some((reason, Instant::now() + pause));
+        });
+    }
+
+    /// Lets new calls wait until a listing succeeds. Running calls go on.
+    fn suspend(&self, reason: &str) {
+        self.view.send_modify(|view| {
+            if view.peer.take().is_some() {
+                view.failure = Some(shown(reason));
+            }
         });
     }
 
@@ -168,7 +178,15 @@ impl Link {
         let peer = connection.peer();
         let listing = async {
             loop {
-                self.list(&peer).await?;
+                if let Err(why) = self.list(&peer).await {
+                    self.suspend(&why.to_string());
+                    // The end of the connection would leave the running calls without an outcome.
+                    let idle = self.calls.acquire_many(CALLS_MAX as u32);
+                    if timeout(RELIST_AFTER_FAILURE, idle).await.is_ok() {
+                        return Err(why);
+                    }
+                    continue;
+                }
                 self.view
                     .send_modify(|view| (view.peer, view.failure) = (Some(peer.clone()), None));
                 sleep(RELIST_PAUSE).await;
@@ -187,13 +205,14 @@ impl Link {
             .await
             .map_err(|_| "it did not list its tools in time")?;
         let is_connected = self.view.borrow().peer.is_some();
-        // The end of the connection would leave the running calls without an outcome.
         if let Some(refusal) = listed.as_ref().err().and_then(Refusal::of).filter(|_| is_connected)
         {
             self.pause(refusal);
             return Ok(());
         }
-        let listed = listed?;
+        let listed = listed.map_err(|why| -> Failure {
+            Refusal::of_gateway(&why).map_or_else(|| why.into(), |it| it.reason.into())
+        })?;
         if listed.len() > TOOLS_MAX {
             return Err(format!("it has more than {TOOLS_MAX} tools").into());
         }
@@ -213,7 +232,8 @@ impl Link {
             tools.insert(RESOURCES.into(), Arc::new(tool));
         }
         self.view.send_modify(|view| {
-            (view.tools, view.withheld, view.refusal) = (tools, withheld, None)
+            (view.tools, view.withheld) = (tools, withheld);
+            view.refusal.take_if(|it| it.1 <= Instant::now());
         });
         Ok(())
     }
@@ -243,7 +263,9 @@ impl Link {
             view.withheld.push(Withheld { tool, reason, definition });
         }
         if pinned.is_none() {
-            self.pins.accept(&self.server.name, first)?;
+            self.pins.accept_first(&self.server.name, first)?;
+            // The pins may be those of another user of the file.
+            return self.vet(listed);
         }
         Ok(view)
     }
@@ -325,6 +347,10 @@ impl Link {
             return Err(self.refused());
         }
         self.view.send_modify(|view| _ = view.refusal.take_if(|it| it.1 <= Instant::now()));
+        if let Some(outage) = answer.as_ref().err().and_then(Refusal::of_gateway) {
+            self.suspend(&outage.reason);
+            self.pause(outage);
+        }
         let result = answer.unwrap_or_else(|why| Err(failed(why)));
         if matches!(result, Err(ToolError::Unknown(_) | ToolError::NotExecuted(_))) {
             // Listing shows whether the connection still works.
@@ -334,7 +360,8 @@ impl Link {
     }
 }
 
-/// Removes the URLs from an error, because they may have a key.
-fn without_urls(text: &str) -> String {
-    Vec::from_iter(text.split(' ').filter(|word| !word.contains("://"))).join(" ")
+/// Shortens an error, and removes its URLs, because they may have a key.
+fn shown(text: &str) -> String {
+    let words = Vec::from_iter(text.split(' ').filter(|word| !word.contains("://")));
+    words.join(" ").chars().take(500).collect()
 }

@@ -175,6 +175,14 @@ impl ToolSource for Mcp {
         self.find(tool)?.0.peer().err()
     }
 
+    fn servers(&self) -> Vec<(String, Vec<String>)> {
+        let servers = self.0.iter().map(|(name, link)| {
+            let pinned = link.pins.of(name).unwrap_or_default().into_keys();
+            (format!("{name}."), pinned.map(|tool| format!("{name}.{tool}")).collect())
+        });
+        servers.collect()
+    }
+
     fn problems(&self) -> Vec<String> {
         let failed = self
             .0
@@ -228,7 +236,8 @@ impl Running {
     pub fn is_like(&self, pins: &Pins, servers: &[McpServer]) -> bool {
         let links = &self.mcp.0;
         let fits = |new: &McpServer| {
-            links.get(&new.name).is_some_and(|it| it.server.is_like(new) && it.pins.is_like(pins))
+            let link = links.get(&new.name);
+            link.is_some_and(|it| it.server.is_like(new) && it.pins.is_like(pins, &new.name))
         };
         links.len() == servers.len() && servers.iter().all(fits)
     }

@@ -16,6 +16,8 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 ///
 /// The tools of a server that the file does not have are accepted at the first connection. After that, each
 /// new or changed tool is withheld until [`Mcp::approve`](crate::Mcp::approve).
+///
+/// Several modules or processes may share a file. Each write locks a second file, whose name ends with `.lock`.
 #[derive(Debug)]
 pub struct Pins {
     path: PathBuf,
@@ -25,7 +27,7 @@ pub struct Pins {
 /// Definitions as indented JSON with sorted keys, by the names of the tools.
 pub(crate) type Definitions = BTreeMap<String, String>;
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
     format: u32,
@@ -45,10 +47,9 @@ impl Pins {
         Ok(Self { path, file: Mutex::new(file) })
     }
 
-    /// Returns whether other pins have the same file and the same content.
-    pub(crate) fn is_like(&self, other: &Self) -> bool {
-        let own = self.file.lock().clone();
-        self.path == other.path && own == *other.file.lock()
+    /// Returns whether other pins have the same file, and the same definitions for a server.
+    pub(crate) fn is_like(&self, other: &Self, server: &str) -> bool {
+        self.path == other.path && self.of(server) == other.of(server)
     }
 
     pub(crate) fn of(&self, server: &str) -> Option<Definitions> {
@@ -57,13 +58,46 @@ impl Pins {
 
     /// Accepts definitions once they are on disk. Blocks.
     pub(crate) fn accept(&self, server: &str, definitions: Definitions) -> Result<(), McpError> {
-        let mut current = self.file.lock();
-        let mut next = current.clone();
-        next.servers.entry(server.into()).or_default().extend(definitions);
-        write(&self.path, &next)
-            .map_err(|why| McpError::Pins(format!("{}: {why}", self.path.display())))?;
-        *current = next;
-        Ok(())
+        self.update(server, |pinned| {
+            let mut pinned = pinned.unwrap_or_default();
+            pinned.extend(definitions);
+            pinned
+        })
+    }
+
+    /// Accepts the first definitions of a server, unless another user of the file has pinned it meanwhile. Blocks.
+    pub(crate) fn accept_first(&self, server: &str, first: Definitions) -> Result<(), McpError> {
+        self.update(server, |pinned| pinned.unwrap_or(first))
+    }
+
+    /// Changes the definitions of one server in the current file, which other modules or processes may have written.
+    fn update(
+        &self,
+        server: &str,
+        change: impl FnOnce(Option<Definitions>) -> Definitions,
+    ) -> Result<(), McpError> {
+        let update = || -> Result<(), Box<dyn Error>> {
+            let _alone = lock(&self.path)?;
+            let mut file = read(&self.path)?;
+            let next = change(file.servers.get(server).cloned().or_else(|| self.of(server)));
+            if file.servers.insert(server.into(), next.clone()).as_ref() != Some(&next) {
+                write(&self.path, &file)?;
+            }
+            self.file.lock().servers.insert(server.into(), next);
+            Ok(())
+        };
+        update().map_err(|why| McpError::Pins(format!("{}: {why}", self.path.display())))
+    }
+}
+
+/// Excludes other writers until the result is dropped. The file itself cannot be locked, because a write replaces it.
+fn lock(path: &Path) -> std::io::Result<std::fs::File> {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".lock");
+    let file = std::fs::File::options().write(true).create(true).truncate(false).open(name)?;
+    match file.lock() {
+        Err(why) if why.kind() != ErrorKind::Unsupported => Err(why),
+        _ => Ok(file),
     }
 }
 

@@ -4,6 +4,7 @@
 mod conformance;
 mod endpoint;
 mod hosted;
+mod pins;
 mod results;
 mod sdk;
 mod servers;

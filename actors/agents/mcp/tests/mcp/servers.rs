@@ -17,7 +17,7 @@ pub(crate) fn tool(description: &str) -> Value {
     json!({ "name": "read", "description": description, "inputSchema": { "type": "object" } })
 }
 
-fn server(place: &Place, name: &str, tool: &Value) -> McpServer {
+pub(crate) fn server(place: &Place, name: &str, tool: &Value) -> McpServer {
     std::fs::write(place.path(name), json!([tool]).to_string()).unwrap();
     McpServer::command(
         name,
