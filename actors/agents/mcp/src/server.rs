@@ -165,20 +165,25 @@ impl McpServer {
         self
     }
 
-    /// Gets and renews a token by OAuth's client credentials, with the scopes that the server advertises.
+    /// Gets and renews a token by OAuth's client credentials.
     ///
     /// `issuer` is the URL of the authorization server that knows the client. If the MCP server names another one,
-    /// the secret is not sent, and the server is unavailable.
+    /// the secret is not sent, and the server is unavailable. It need not name any.
+    ///
+    /// The client asks for exactly these `scopes`. Without any, the issuer grants its default for the client.
     pub fn client_credentials(
         self,
         issuer: &str,
         client_id: &str,
         secret: impl Into<Secret>,
+        scopes: &[&str],
     ) -> Self {
         let (url, issuer) = (self.endpoint.url.clone(), issuer.to_owned());
         let (client_id, secret) = (client_id.to_owned(), secret.into());
+        let scopes = Vec::from_iter(scopes.iter().copied().map(String::from));
         self.renewable_token(move || {
-            by_client_credentials(url.clone(), issuer.clone(), client_id.clone(), secret.clone())
+            let (url, issuer) = (url.clone(), issuer.clone());
+            by_client_credentials(url, issuer, client_id.clone(), secret.clone(), scopes.clone())
         })
     }
 

@@ -9,7 +9,10 @@ use futures_util::stream::BoxStream;
 use http::{HeaderName, HeaderValue};
 use reqwest::Url;
 use rmcp::model::ClientJsonRpcMessage;
-use rmcp::transport::auth::{AuthorizationManager, ClientCredentialsConfig};
+use rmcp::transport::auth::{
+    AuthError, AuthorizationManager, AuthorizationMetadata, AuthorizationMetadataSource,
+    ClientCredentialsConfig,
+};
 use rmcp::transport::streamable_http_client::{
     SseError, StreamableHttpClient, StreamableHttpError, StreamableHttpPostResponse,
 };
@@ -20,6 +23,8 @@ use tokio::time::timeout;
 use umbel_agents::BoxFuture;
 use umbel_derive::DebugAsDisplay;
 use umbel_secret::Secret;
+
+use crate::connection::Failure;
 
 const RENEWAL_MAX: Duration = Duration::from_secs(30);
 
@@ -83,26 +88,25 @@ pub(crate) async fn by_client_credentials(
     issuer: String,
     client_id: String,
     secret: Secret,
-) -> Result<Secret, Box<dyn std::error::Error + Send + Sync>> {
+    scopes: Vec<String>,
+) -> Result<Secret, Failure> {
     let mut manager = AuthorizationManager::new_allowing_private_addresses(&url).await?;
-    let metadata = manager.resolve_metadata().await?.metadata;
-    // The MCP server names the issuer, and must not get the secret by naming itself.
-    let named = metadata.issuer.as_deref().unwrap_or("none");
-    if named.trim_end_matches('/') != issuer.trim_end_matches('/') {
-        let named = named.split_once("://").map_or(named, |it| it.1);
-        return Err(format!("the server names another issuer, {named:.200}").into());
-    }
-    // Nor by copying the issuer's name into a document of its own.
-    if Url::parse(&metadata.token_endpoint)?.origin() != Url::parse(&issuer)?.origin() {
-        let asked = AuthorizationManager::new_allowing_private_addresses(&issuer).await?;
-        if asked.resolve_metadata().await?.metadata.token_endpoint != metadata.token_endpoint {
+    let found = manager.resolve_metadata().await.map_err(|why| undiscovered(&why))?;
+    let metadata = if found.source == AuthorizationMetadataSource::ProtectedResourceMetadata {
+        let metadata = found.metadata;
+        // The MCP server names the issuer, and must not get the secret by naming itself.
+        check_issuer(&metadata, &issuer).map_err(|why| format!("the server {why}"))?;
+        // Nor by copying the issuer's name into a document of its own.
+        if Url::parse(&metadata.token_endpoint)?.origin() != Url::parse(&issuer)?.origin()
+            && metadata_of(&issuer).await?.token_endpoint != metadata.token_endpoint
+        {
             return Err("the server names a token endpoint that the issuer does not".into());
         }
-    }
+        metadata
+    } else {
+        metadata_of(&issuer).await?
+    };
     manager.set_metadata(metadata);
-    let mut scopes = manager.select_scopes(None, &[]);
-    // This grant has no refresh token.
-    scopes.retain(|it| it != "offline_access");
     let client_secret = secret.expose().into();
     let config = ClientCredentialsConfig::ClientSecret {
         client_id,
@@ -114,6 +118,38 @@ pub(crate) async fn by_client_credentials(
     manager.configure_client_credentials(&config)?;
     let answer = serde_json::to_value(manager.exchange_client_credentials(&config).await?)?;
     Ok(answer["access_token"].as_str().ok_or("the answer has no token")?.into())
+}
+
+/// Returns the metadata that an issuer publishes itself.
+async fn metadata_of(issuer: &str) -> Result<AuthorizationMetadata, Failure> {
+    let manager = AuthorizationManager::new_allowing_private_addresses(issuer).await?;
+    let found = manager.resolve_metadata().await.map_err(|why| undiscovered(&why))?;
+    if !found.source.is_discovered() {
+        return Err("the issuer has no OAuth metadata; check its URL".into());
+    }
+    check_issuer(&found.metadata, issuer).map_err(|why| format!("the issuer's metadata {why}"))?;
+    Ok(found.metadata)
+}
+
+fn check_issuer(metadata: &AuthorizationMetadata, issuer: &str) -> Result<(), String> {
+    let named = metadata.issuer.as_deref().unwrap_or("none");
+    if named.trim_end_matches('/') == issuer.trim_end_matches('/') {
+        return Ok(());
+    }
+    let named = named.split_once("://").map_or(named, |it| it.1);
+    Err(format!("names another issuer, {named:.200}"))
+}
+
+/// Returns the reason for a failed discovery. That of rmcp lacks the cause, and has a URL, which the health omits.
+fn undiscovered(why: &AuthError) -> String {
+    let AuthError::DiscoveryRequestFailed { url, source } = why else { return why.to_string() };
+    let mut cause: &dyn std::error::Error = &**source;
+    while let Some(inner) = cause.source() {
+        cause = inner;
+    }
+    let host = url.host_str().unwrap_or_default();
+    let port = url.port().map(|it| format!(":{it}")).unwrap_or_default();
+    format!("cannot read the OAuth metadata of {host}{port}: {cause}")
 }
 
 /// A client that adds the token to each request, and repeats one with a new token after the status 401.

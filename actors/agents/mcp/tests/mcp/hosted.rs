@@ -24,8 +24,12 @@ struct Hosted {
     refusal: AtomicU32,
     /// The token that it accepts. With 0, it needs none.
     token: AtomicU32,
+    /// The status with which it answers each call after it has run, or 0.
+    reset: AtomicU32,
     calls: AtomicU32,
     grants: AtomicU32,
+    /// The form of the last grant.
+    form: parking_lot::Mutex<BTreeMap<String, String>>,
     /// Held by a test to delay the answers of calls.
     answers: tokio::sync::Mutex<()>,
 }
@@ -54,6 +58,9 @@ async fn respond(
         "tools/list" => json!({ "tools": [tool("Reads.")] }),
         "tools/call" => {
             server.calls.fetch_add(1, SeqCst);
+            if let Ok(status) = StatusCode::from_u16(server.reset.load(SeqCst) as u16) {
+                return (status, [("retry-after", "60")]).into_response();
+            }
             drop(server.answers.lock().await);
             json!({ "content": [{ "type": "text", "text": "tea" }] })
         }
@@ -62,16 +69,13 @@ async fn respond(
     Json(json!({ "jsonrpc": "2.0", "id": request["id"], "result": result })).into_response()
 }
 
-async fn grant(State(server): State<Arc<Hosted>>, headers: HeaderMap, body: String) -> Json<Value> {
+async fn grant(State(server): State<Arc<Hosted>>, body: String) -> Json<Value> {
     let url = reqwest::Url::parse(&format!("http://localhost/?{body}")).unwrap();
     let form: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
     server.grants.fetch_add(1, SeqCst);
-    let fields =
-        ["grant_type", "client_id", "client_secret", "scope", "resource"].map(|it| &*form[it]);
-    assert_eq!(
-        fields,
-        ["client_credentials", "shop", "sesame", "read", &format!("{}/mcp", origin(&headers))]
-    );
+    let fields = ["grant_type", "client_id", "client_secret"].map(|it| &*form[it]);
+    assert_eq!(fields, ["client_credentials", "shop", "sesame"]);
+    *server.form.lock() = form;
     Json(
         json!({ "access_token": format!("t{}", server.token.load(SeqCst)), "token_type": "Bearer" }),
     )
@@ -82,7 +86,7 @@ async fn hosted() -> (Arc<Hosted>, String) {
     let resource = async |headers: HeaderMap| {
         let origin = origin(&headers);
         Json(
-            json!({ "resource": format!("{origin}/mcp"), "authorization_servers": [origin], "scopes_supported": ["read"] }),
+            json!({ "resource": format!("{origin}/mcp"), "authorization_servers": [origin], "scopes_supported": ["read", "pay", "admin"] }),
         )
     };
     let issuer = async |headers: HeaderMap| {
@@ -138,6 +142,49 @@ async fn after_429_or_401_a_call_waits_and_runs_once_and_a_running_call_keeps_it
 }
 
 #[tokio::test]
+async fn after_a_failed_listing_a_running_call_finishes_and_a_later_call_waits() {
+    for status in [503, 500, 400] {
+        let (place, (server, origin)) = (Place::new().await, hosted().await);
+        let mcp =
+            Mcp::start(&place.system, Pins::open(place.path("pins.toml")).unwrap(), [at(&origin)]);
+        let mcp = mcp.await.unwrap();
+        let (agents, ada) =
+            start(place.builder(obedient()).tools(mcp.clone()), desk().tools("s.*")).await;
+        let answers = server.answers.lock().await;
+        let running = agents.get("desk", "bob").unwrap().begin("s.read {}").await.unwrap();
+        until(async || server.calls.load(SeqCst) == 1).await;
+
+        server.refusal.store(status, SeqCst);
+        has(say(&ada, "s.read {}").await, "outcome unknown");
+        until(async || mcp.problems().concat().contains(&status.to_string())).await;
+        let later = ada.begin("s.read {}").await.unwrap();
+        until_it_waits(&ada).await;
+        server.refusal.store(0, SeqCst);
+        // The later call need not wait for the running one.
+        until(async || server.calls.load(SeqCst) == 2).await;
+        drop(answers);
+        assert_eq!(running.outcome().await.unwrap().text, "tea");
+        assert_eq!(later.outcome().await.unwrap().text, "tea");
+        assert_eq!(mcp.problems(), [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn a_call_that_a_gateway_fails_is_not_repeated_and_later_calls_wait_although_listing_works() {
+    for status in [502, 503, 504] {
+        let (place, (server, origin)) = (Place::new().await, hosted().await);
+        let (mcp, ada) = connect(&place, [at(&origin)]).await;
+        server.reset.store(status, SeqCst);
+        has(say(&ada, "s.read {}").await, "outcome unknown");
+        mcp.refresh().await;
+        has(mcp.problems().concat(), &format!("status {status}"));
+        let _later = ada.begin("s.read {}").await.unwrap();
+        until_it_waits(&ada).await;
+        assert_eq!(server.calls.load(SeqCst), 1);
+    }
+}
+
+#[tokio::test]
 async fn a_token_is_renewed_once_after_each_expiry_and_a_failed_renewal_is_an_outage() {
     let (place, (server, origin)) = (Place::new().await, hosted().await);
     server.token.store(1, SeqCst);
@@ -164,19 +211,55 @@ async fn a_token_is_renewed_once_after_each_expiry_and_a_failed_renewal_is_an_ou
 async fn client_credentials_get_tokens_only_from_the_issuer_that_the_program_names() {
     let (mut place, (server, origin)) = (Place::new().await, hosted().await);
     server.token.store(1, SeqCst);
-    let (mcp, _) =
-        connect(&place, [at(&origin).client_credentials("https://login.test", "shop", "sesame")])
-            .await;
+    let (mcp, _) = connect(
+        &place,
+        [at(&origin).client_credentials("https://login.test", "shop", "sesame", &[])],
+    )
+    .await;
     has(mcp.problems().concat(), "the server names another issuer");
     place.restart().await;
     assert_eq!(server.grants.load(SeqCst), 0);
 
     let (mcp, ada) =
-        connect(&place, [at(&origin).client_credentials(&origin, "shop", "sesame")]).await;
+        connect(&place, [at(&origin).client_credentials(&origin, "shop", "sesame", &[])]).await;
     assert_eq!(mcp.problems(), [""; 0]);
     for token in 1..=2 {
         server.token.store(token, SeqCst);
         assert_eq!((&*say(&ada, "s.read {}").await, server.grants.load(SeqCst)), ("tea", token));
+    }
+}
+
+#[tokio::test]
+async fn client_credentials_ask_for_exactly_the_scopes_that_the_program_names() {
+    for (scopes, asked) in [(&[][..], None), (&["pay", "read"], Some("pay read"))] {
+        let (place, (server, origin)) = (Place::new().await, hosted().await);
+        connect(&place, [at(&origin).client_credentials(&origin, "shop", "sesame", scopes)]).await;
+        let form = server.form.lock();
+        assert_eq!(form.get("scope").map(String::as_str), asked);
+        assert_eq!(form["resource"], format!("{origin}/mcp"));
+    }
+}
+
+#[tokio::test]
+async fn without_metadata_of_the_server_the_named_issuer_is_asked_and_its_failure_has_a_cause() {
+    let (mut place, (server, issuer)) = (Place::new().await, hosted().await);
+    server.token.store(1, SeqCst);
+    let origin = http::serve(Router::new().route("/mcp", post(respond)).with_state(server)).await;
+    let (mcp, ada) =
+        connect(&place, [at(&origin).client_credentials(&issuer, "shop", "sesame", &[])]).await;
+    assert_eq!(mcp.problems(), [""; 0]);
+    assert_eq!(say(&ada, "s.read {}").await, "tea");
+
+    // This socket keeps a port at which no server listens.
+    let reserved = tokio::net::TcpSocket::new_v4().unwrap();
+    reserved.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let absent = reserved.local_addr().unwrap().to_string();
+    let cases = [(format!("http://{absent}"), "refused"), (origin.clone(), "no OAuth metadata")];
+    for (issuer, cause) in cases {
+        place.restart().await;
+        let (mcp, _) =
+            connect(&place, [at(&origin).client_credentials(&issuer, "shop", "sesame", &[])]).await;
+        has(mcp.problems().concat(), cause);
     }
 }
 
@@ -201,7 +284,7 @@ async fn a_server_that_copies_the_name_of_the_issuer_gets_no_secret() {
         .route("/.well-known/copy", get(copy));
     let origin = http::serve(routes.with_state(server.clone())).await;
     let (mcp, _) =
-        connect(&place, [at(&origin).client_credentials(&issuer, "shop", "sesame")]).await;
+        connect(&place, [at(&origin).client_credentials(&issuer, "shop", "sesame", &[])]).await;
     assert_eq!(server.grants.load(SeqCst), 0);
     has(mcp.problems().concat(), "a token endpoint that the issuer does not");
 }

@@ -32,7 +32,7 @@ async fn act(scenario: &str, url: &str) {
     if let (Some(id), Some(secret)) =
         (context["client_id"].as_str(), context["client_secret"].as_str())
     {
-        server = server.client_credentials(&issuer(url).await, id, secret);
+        server = server.client_credentials(&issuer(url).await, id, secret, &[]);
     }
     let place = Place::new().await;
     let (mcp, ada) = connect(&place, [server]).await;
