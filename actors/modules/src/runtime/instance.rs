@@ -316,7 +316,10 @@ impl Instance {
             };
             services.register(view).await.map_err(|why| unlisted(why.to_string()))?;
             if !services.until_handed_out(view, within).await {
-                return Err(unlisted(format!("callers could not find it within {within:?}")));
+                let cause = if view.is_well() { "" } else { ", because its health check fails" };
+                return Err(unlisted(format!(
+                    "callers could not find it within {within:?}{cause}"
+                )));
             }
         }
         Ok(())
@@ -375,6 +378,21 @@ impl Instance {
         let (requests, rest) =
             tokio::join!(requests.finish(until), self.finish_calls_and_events(until));
         requests && rest
+    }
+
+    /// Kills each of its services that still has a call.
+    pub(super) async fn kill_busy_services(&self) {
+        for view in &self.views {
+            if !view.until_idle(Duration::ZERO).await {
+                view.address().kill();
+            }
+        }
+    }
+
+    /// Asks other nodes to prefer other instances of its services. Returns whether there are any.
+    pub(super) async fn mark_as_leaving(&self) -> bool {
+        let marks = self.views.iter().map(|view| self.context.services().mark_as_leaving(view));
+        join_all(marks).await.contains(&true)
     }
 
     async fn finish_calls_and_events(&self, until: Instant) -> bool {

@@ -1,5 +1,6 @@
 //! Loading, replacing and stopping one module.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -126,7 +127,18 @@ impl Shared {
         instance.context.phases().begin(Phase::CutOff);
         self.log_unfinished_work(&instance, has_finished);
         instance.availability.is_unloaded.send_replace(true);
-        remove_instance(&self.supervisor, module.to_owned(), &instance.context).await;
+        let mut removal =
+            pin!(remove_instance(&self.supervisor, module.to_owned(), &instance.context));
+        if has_finished || self.stopping.borrow().is_none() {
+            removal.await;
+        } else {
+            // A service waits for its calls, which would leave no time for the parts and the next modules.
+            let left = self.parts_deadline().saturating_duration_since(Instant::now());
+            if timeout(left / 3, &mut removal).await.is_err() {
+                instance.kill_busy_services().await;
+                removal.await;
+            }
+        }
         instance.stop_parts(None, self.parts_deadline()).await;
         self.table.remove(module);
         self.publish_change(module, instance.context.generation(), Change::Unloaded);

@@ -131,6 +131,9 @@ impl Shared {
         for instance in &instances {
             instance.context.phases().begin(Phase::Retiring);
         }
+        // A call of another node that begins late would be cut off.
+        let marks: Vec<_> = instances.iter().map(|it| it.mark_as_leaving()).collect();
+        let _ = timeout_at(until, join_all(marks)).await;
         #[cfg(feature = "http")]
         if !self.http.stop_modules(until).await {
             self.resources.losses.add("the HTTP server (requests were cut off)".to_owned());
@@ -172,12 +175,7 @@ impl Shared {
         if !instances.iter().any(|it| it.has_handlers()) {
             return;
         }
-        let mut marks = Vec::new();
-        for instance in &instances {
-            for view in &instance.views {
-                marks.push(instance.context.services().mark_as_leaving(view));
-            }
-        }
+        let marks: Vec<_> = instances.iter().map(|it| it.mark_as_leaving()).collect();
         let switch = async {
             if join_all(marks).await.contains(&true) {
                 sleep(SWITCH_TAKES).await;

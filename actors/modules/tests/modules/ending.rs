@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message};
 use umbel_modules::{Ended, Event, Failure, Module, ModuleContext, Registration, Runtime};
+use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
 use umbel_testkit::modules::{Log, Placed, until};
 
 const WITHIN: Duration = Duration::from_secs(20);
@@ -234,4 +235,44 @@ async fn ended_waits_for_the_rest_of_the_system_and_the_final_report_has_the_los
     }
     assert_eq!(runtime.ended().await, Ended::ShutDown);
     assert_eq!(system.final_report().await.failed, ["one", "two"]);
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Stuck;
+
+impl Method for Stuck {
+    const NAME: &'static str = "stuck";
+    type Answer = ();
+}
+
+struct Till(Log);
+
+impl Service for Till {
+    fn methods(methods: Methods<Self>) -> Methods<Self> {
+        methods.on::<Stuck>()
+    }
+}
+
+impl Handle<Stuck> for Till {
+    async fn handle(&self, _: Stuck, _: &CallContext) -> Result<(), Failure> {
+        self.0.add("called".to_owned());
+        pending().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_is_cut_off_leaves_time_for_the_hooks_of_the_next_module() {
+    let log = Log::default();
+    let mail = Parts("mail", log.clone(), |_, _| {});
+    let payment = Parts("payment", log.clone(), |module, log| {
+        module.service(ServiceHost::new("till", move || Till(log.clone())));
+    });
+    let runtime = Runtime::builder("shop").module(move || mail.clone());
+    let runtime = runtime.module(move || payment.clone()).start().await.unwrap();
+    let services = runtime.services().clone();
+    tokio::spawn(async move { services.call("till", Stuck).await });
+    until("the call runs", || !log.all().is_empty()).await;
+    let report = runtime.system().shutdown(WITHIN).await.to_string();
+    assert!(report.contains("cut off") && !report.contains("did not stop in time"), "{report}");
+    assert_eq!(log.take(), ["called", "stop payment", "stop mail"]);
 }
