@@ -44,6 +44,8 @@ pub(crate) struct Sandboxing {
     /// The locks of the journals that are in use, by the ids of their agents.
     locks: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
     commands: Mutex<Commands>,
+    /// The lock of the saves at a leave.
+    leaving: tokio::sync::Mutex<()>,
 }
 
 /// The sandbox that a command needs.
@@ -69,7 +71,14 @@ impl Sandboxing {
         store: Arc<dyn SessionStore>,
         cluster: Option<Arc<dyn Peers>>,
     ) -> Self {
-        Self { system, store, cluster, locks: Mutex::default(), commands: Mutex::default() }
+        Self {
+            system,
+            store,
+            cluster,
+            locks: Mutex::default(),
+            commands: Mutex::default(),
+            leaving: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Returns the agent's sandbox if it `fits`. Otherwise it records a new one of this node.
@@ -132,7 +141,12 @@ impl Sandboxing {
                     .ok_or_else(|| ToolError::unavailable("the sandbox has ended"))?
             }
         };
-        if recorded.as_ref() != Some(&found.id) {
+        let last = record.last.replace(need.at);
+        if recorded.as_ref() != Some(&found.id) || last != Some(need.at) {
+            if last.is_some_and(|it| it != need.at) {
+                let why = "this command needs another level of isolation than the last one";
+                record.losses.insert(need.at, why.into());
+            }
             record.has_strays |= loss.is_some();
             record.losses.extend(loss.clone().map(|why| (need.at, why)));
             record.kind = need.kind.into();

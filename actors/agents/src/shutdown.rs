@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 
@@ -45,7 +46,7 @@ impl Staged for Runtime {
                     tokio::select! {
                         biased;
                         () = self.system.stopped() => {}
-                        () = self.halt_before(deadline.work) => {}
+                        _ = join(self.halt_before(deadline.work), self.save_early(deadline)) => {}
                     }
                 });
                 return Vec::new();
@@ -85,13 +86,23 @@ impl Runtime {
         self.halt.send_replace(Halt::Requests);
     }
 
-    /// Leaves the files of this node's sandboxes to the next node. Returns a line if any is lost.
+    /// Saves the sandboxes as soon as no step begins, so that late work cannot use up their time.
+    ///
+    /// The stop of the agents repeats each save that has failed, and reports the losses.
+    async fn save_early(&self, deadline: Deadline) {
+        sleep(deadline.work.saturating_duration_since(Instant::now()) / 2).await;
+        if !self.is_stopped.load(Ordering::SeqCst) {
+            self.save_sandboxes(deadline.hooks).await;
+        }
+    }
+
+    /// Leaves the files of this node's sandboxes to the next node. Returns a line for each kind of loss.
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
     pub(crate) async fn save_sandboxes(&self, until: Instant) -> Vec<String> {
         let setup = self.setup();
         let Some(sandboxes) = &setup.sandboxes else { return Vec::new() };
-        let loss = self.sandboxing.leave(sandboxes, |kind| setup.kinds.contains_key(kind), until);
-        Vec::from_iter(loss.await.map(|why| format!("{} ({why})", self.name)))
+        let losses = self.sandboxing.leave(sandboxes, |kind| setup.kinds.contains_key(kind), until);
+        losses.await.iter().map(|why| format!("{} ({why})", self.name)).collect()
     }
 
     #[cfg(not(all(feature = "sandboxes", target_os = "linux")))]

@@ -93,7 +93,7 @@ impl Part for Definition {
                 }
                 Some(running) => {
                     adopt_options(&running, &self.options).map_err(|why| {
-                        Failure::new(format!("{why}; unload the module, and load it again"))
+                        Failure::new(format!("{why}; unload the module and load it again, which in a single process keeps files only with a state directory"))
                     })?;
                     running
                 }

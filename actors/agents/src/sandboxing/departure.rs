@@ -1,13 +1,13 @@
 //! The sandboxes of a node that leaves its cluster, and those of one that has been away.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 use umbel_sandboxes::__private::has_state_directory;
-use umbel_sandboxes::{SandboxRef, Sandboxes, State};
+use umbel_sandboxes::{SandboxError, SandboxRef, Sandboxes, State};
 
 use super::record::{PREFIX, Record};
 use super::request::Refusal;
@@ -29,10 +29,18 @@ pub(super) struct Commands {
     is_leaving: bool,
     /// Number of running commands, by the owners of their sandboxes.
     running: BTreeMap<String, usize>,
+    /// The owners whose commands were killed, so that their files could be saved.
+    killed: BTreeSet<String>,
 }
 
 /// A command that keeps its sandbox from being saved.
 pub(super) struct Running<'a>(&'a Sandboxing, &'a str);
+
+impl Running<'_> {
+    pub(super) fn was_killed(&self) -> bool {
+        self.0.commands.lock().killed.contains(self.1)
+    }
+}
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
@@ -59,31 +67,63 @@ impl Sandboxing {
         self.commands.lock().is_leaving = true;
     }
 
-    /// Saves the sandboxes of some kinds for the next node, and ends them. Returns a line if any is lost.
+    /// Saves the sandboxes of some kinds for the next node, and ends them. Returns a line for each kind of loss.
     ///
-    /// The last node keeps those that outlast its agents.
+    /// A command has two thirds of the time to end. The last node keeps the sandboxes that have a state directory.
     pub(crate) async fn leave(
         &self,
         sandboxes: &Sandboxes,
         has_kind: impl Fn(&str) -> bool + Sync,
         until: Instant,
-    ) -> Option<String> {
-        let would_be_lost = self.system.is_ending() && !has_state_directory(sandboxes);
-        if !self.cluster.as_ref().is_some_and(|it| it.has_peers() || would_be_lost) {
-            return None;
+    ) -> Vec<String> {
+        if !self
+            .cluster
+            .as_ref()
+            .is_some_and(|it| it.has_peers() || !has_state_directory(sandboxes))
+        {
+            return Vec::new();
         }
         self.refuse_commands();
+        // A second save would replace files that the next node is reading.
+        let _alone = timeout_at(until, self.leaving.lock()).await;
+        let kill_at = until - until.saturating_duration_since(Instant::now()) / 3;
         let (has_kind, slots) = (&has_kind, &Semaphore::new(SAVES_MAX));
         let saves = owned(sandboxes).into_iter().map(|(owner, sandbox)| async move {
-            let saved = timeout_at(until, self.save(&owner, &sandbox, has_kind, slots)).await;
+            let save = async {
+                self.end_commands(&owner, &sandbox, kill_at).await?;
+                let _slot = slots.acquire().await?;
+                self.save(&owner, &sandbox, has_kind).await
+            };
+            let saved = timeout_at(until, save).await;
             saved.unwrap_or_else(|_| Err("the time was too short".into())).err()
         });
         let failures = Vec::from_iter(join_all(saves).await.into_iter().flatten());
-        Some(format!(
-            "sandboxes whose files were not saved: {}; {}",
-            failures.len(),
-            failures.first()?
-        ))
+        let mut losses = Vec::new();
+        if let Some(why) = failures.first() {
+            losses.push(format!("sandboxes whose files were not saved: {}; {why}", failures.len()));
+        }
+        let killed = self.commands.lock().killed.len();
+        if killed > 0 {
+            losses.push(format!("commands that were killed: {killed}"));
+        }
+        losses
+    }
+
+    /// Waits for the commands of a sandbox, and kills those that still run at a time.
+    async fn end_commands(
+        &self,
+        owner: &str,
+        sandbox: &SandboxRef,
+        kill_at: Instant,
+    ) -> Result<(), SandboxError> {
+        while self.commands.lock().running.contains_key(owner) {
+            if Instant::now() >= kill_at {
+                self.commands.lock().killed.insert(owner.into());
+                sandbox.kill_processes().await?;
+            }
+            sleep(CHECK_EVERY).await;
+        }
+        Ok(())
     }
 
     async fn save(
@@ -91,13 +131,8 @@ impl Sandboxing {
         owner: &str,
         sandbox: &SandboxRef,
         has_kind: &(impl Fn(&str) -> bool + Sync),
-        slots: &Semaphore,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let (agent_id, at) = parts_of(owner).expect("only such owners are listed");
-        while self.commands.lock().running.contains_key(owner) {
-            sleep(CHECK_EVERY).await;
-        }
-        let _slot = slots.acquire().await?;
         let record = self.read(agent_id).await?;
         let is_current = record.sandboxes.get(&at).is_some_and(|id| id == sandbox.id());
         if is_current && has_kind(&record.kind) {

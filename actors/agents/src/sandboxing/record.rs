@@ -17,6 +17,9 @@ pub(super) struct Record {
     pub(super) kind: String,
     /// The id of the sandbox for each position of a template.
     pub(super) sandboxes: BTreeMap<usize, String>,
+    /// The position of the last command.
+    #[serde(default)]
+    pub(super) last: Option<usize>,
     /// The reason of each loss that no command has reported yet, by the same positions.
     pub(super) losses: BTreeMap<usize, String>,
     /// The ids of the last sandboxes that have counted as lost. A node that has one ends it.

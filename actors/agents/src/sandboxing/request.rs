@@ -194,12 +194,15 @@ impl Sandboxing {
         id: &str,
         command: String,
     ) -> Result<String, Refusal> {
-        let _command = self.begin_command(owner)?;
+        let running = self.begin_command(owner)?;
         let sandbox = sandboxes.get(id).ok_or(Refusal::Moving)?;
         // The sandboxes log arguments, and that log cannot forget. So the command is in the input.
         let command =
             Command::new(["sh", "-c", "eval \"$(cat)\""]).stdin(command).timeout(COMMAND_WITHIN);
         let done = sandbox.run(command).await.map_err(|why| Refusal::Failed(why.to_string()))?;
+        if running.was_killed() {
+            return Err(Refusal::Failed("the command was killed, because its node leaves".into()));
+        }
         Ok(as_json(&done).expect("an outcome is JSON").text)
     }
 

@@ -173,7 +173,10 @@ async fn a_command_runs_on_runc_until_private_data_demands_gvisor() {
         start(place.builder(obedient()).tools(commands), desk().tools("run")).await;
     let run = r#"run {"command": "uname -n"}"#;
     has(say(&ada, run).await, "runc-");
-    has(say(&ada, Prompt::new(run).label(PRIVATE)).await, "gvisor-");
+    let stricter = ada.ask(Prompt::new(run).label(PRIVATE)).await.unwrap();
+    has(stricter.text, "gvisor-");
+    has(stricter.warnings.concat(), "the earlier files of the sandbox are lost");
+    assert_eq!(ada.ask(run).await.unwrap().warnings, [""; 0]);
     sandboxes.shutdown().await;
 }
 

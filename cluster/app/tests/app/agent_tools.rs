@@ -45,7 +45,7 @@ pub(crate) fn options(state: Option<&Path>) -> SandboxesOptions {
 }
 
 /// Returns an application whose agents are registered before their tools.
-fn analysts(folder: &Path, settings: &str, state: Option<&Path>) -> AppBuilder {
+pub(crate) fn analysts(folder: &Path, settings: &str, state: Option<&Path>) -> AppBuilder {
     let app = fixture::app("shop", folder, settings).agents(|agents| {
         let sealing = Sealing::new("0123456789abcdef0123456789abcdef").unwrap();
         agents
@@ -57,7 +57,7 @@ fn analysts(folder: &Path, settings: &str, state: Option<&Path>) -> AppBuilder {
     app.sandboxes(options(state), &["small"])
 }
 
-async fn run(app: &App, key: usize, command: &str) -> Outcome {
+pub(crate) async fn run(app: &App, key: usize, command: &str) -> Outcome {
     let prompt = format!("run {}", json!({ "command": command }));
     app.agent("analyst", &key.to_string()).unwrap().ask(prompt).await.unwrap()
 }

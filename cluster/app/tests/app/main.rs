@@ -17,6 +17,7 @@ mod http_calls;
 mod http_ends;
 mod http_paths;
 mod kinds;
+mod late_work;
 mod layers;
 #[cfg(unix)]
 mod outsiders;
