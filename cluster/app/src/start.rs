@@ -291,5 +291,6 @@ fn announce(app: &App) {
         Some(address) => format!("{line} at http://{address}"),
         None => line,
     };
-    let _ = writeln!(stderr(), "{line}");
+    // One write, so that the lines of processes that start together stay apart.
+    let _ = stderr().write_all(format!("{line}\n").as_bytes());
 }
