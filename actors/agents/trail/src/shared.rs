@@ -3,6 +3,8 @@
 //! Each batch is a segment of its own. The store takes only one segment for each position, so the nodes build one chain.
 //! The store has the key only in sealed form, so whoever can write it cannot sign.
 
+mod comparison;
+
 use std::sync::Arc;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -11,6 +13,7 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
+pub(crate) use self::comparison::{Comparison, compare};
 use crate::checkpoint::Chain;
 use crate::segment::{Batches, HEADER, Segments, SharedSegments};
 use crate::{Anchor, Checkpoint, Entry, Reader, Record, TrailError, digest};
@@ -36,10 +39,18 @@ pub struct SharedTrail {
 pub(crate) struct SharedWriter {
     segments: Arc<dyn SharedSegments>,
     key: Ed25519KeyPair,
-    /// The last checkpoint that this node has written or found at its start.
+    /// The last checkpoint that this node has written or found.
     pub(crate) checkpoint: Checkpoint,
+    /// The loss that a write has found, until the caller takes it.
+    pub(crate) loss: Option<Loss>,
     /// The segment whose insertion has failed, and may have taken effect.
     in_doubt: Option<Signed>,
+}
+
+/// A checkpoint that a node has seen, and that the store no longer has.
+pub(crate) struct Loss {
+    pub(crate) checkpoint: Checkpoint,
+    pub(crate) why: TrailError,
 }
 
 /// A segment that is ready to be stored.
@@ -80,8 +91,8 @@ impl SharedWriter {
         let reader = Reader { segments: Segments::Shared(segments.clone()), origin, anchors };
         // Other nodes move the anchors on, so they are read before the end.
         let anchored = reader.anchored().await?.iter().map(|it| it.count).max().unwrap_or(0);
-        let mut writer = Self { segments, key, checkpoint, in_doubt: None };
-        writer.checkpoint = writer.last_checkpoint().await?;
+        let mut writer = Self { segments, key, checkpoint, loss: None, in_doubt: None };
+        writer.checkpoint = writer.next_start().await?;
         let count = writer.checkpoint.count;
         if anchored > count {
             return Err(TrailError::Missing { from: count + 1, to: anchored });
@@ -103,7 +114,10 @@ impl SharedWriter {
             let is_repeated = self.in_doubt.is_some();
             let signed = match self.in_doubt.take() {
                 Some(signed) => signed,
-                None => self.sign(&self.next_start().await?, records),
+                None => {
+                    let start = self.next_start().await?;
+                    self.sign(&start, records)
+                }
             };
             let Signed { count, text, end } = self.in_doubt.insert(signed);
             let is_stored = self.segments.insert(*count, text.clone()).await?
@@ -117,31 +131,19 @@ impl SharedWriter {
         }
     }
 
-    /// Returns the last checkpoint of the trail. If the store has lost its end, the gap stays as evidence.
-    async fn last_checkpoint(&self) -> Result<Checkpoint, TrailError> {
-        let own = &self.checkpoint;
-        let Some((count, text)) = self.segments.at(u64::MAX).await? else { return Ok(own.clone()) };
-        let last = check(text.as_bytes(), count, &own.origin)?;
-        Ok(if last.count > own.count { last } else { own.clone() })
-    }
-
     /// Returns the checkpoint at which the next segment begins.
     ///
-    /// Another node may have written over a cut. The segment then fits no chain, which stays as evidence.
-    async fn next_start(&self) -> Result<Checkpoint, TrailError> {
-        let (own, end) = (&self.checkpoint, self.last_checkpoint().await?);
-        if end == *own || own.count == 0 {
-            return Ok(end);
-        }
-        let stored = self.segments.at(own.count - 1).await?;
-        match stored.and_then(|(count, text)| end_of(text.as_bytes(), count).ok()) {
-            // A gap is evidence by itself.
-            Some(other) if other.count >= own.count && other != *own => {
+    /// After a loss, the segment follows a gap, or fits no chain if another node has written over the cut. Both stay as evidence.
+    async fn next_start(&mut self) -> Result<Checkpoint, TrailError> {
+        let own = &self.checkpoint;
+        match compare(&self.segments, own).await? {
+            Comparison::Whole(end) => Ok(end),
+            Comparison::Lost { why, after_gap, count } => {
+                self.loss = Some(Loss { checkpoint: own.clone(), why });
                 let mut chain = own.position().expect("the key has signed a position");
-                chain.count = end.count;
-                Ok(Checkpoint::sign(&self.key, &chain))
+                chain.count = count.max(own.count);
+                Ok(after_gap.unwrap_or_else(|| Checkpoint::sign(&self.key, &chain)))
             }
-            _ => Ok(end),
         }
     }
 

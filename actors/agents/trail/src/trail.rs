@@ -1,5 +1,6 @@
 //! The handle of a trail.
 
+mod losses;
 pub(crate) mod task;
 
 use std::collections::VecDeque;
@@ -16,7 +17,7 @@ use umbel_actors::storage::Storage;
 use self::task::{AnyWriter, Task};
 use crate::reader::PRUNE;
 use crate::segment::Segments;
-use crate::shared::{self, SharedTrail, SharedWriter};
+use crate::shared::{self, Loss, SharedTrail, SharedWriter};
 use crate::writer::Writer;
 use crate::{Anchor, Checkpoint, Entry, Reader, Record, TrailError, Verified, segment};
 
@@ -92,7 +93,7 @@ pub struct TrailStatus {
     pub anchored: u64,
     /// The error of the last write.
     pub write_error: Option<TrailError>,
-    /// The error of the last attempt to anchor.
+    /// The error of the last attempt to anchor. A loss in a trail that replicas share stays here until the writer ends.
     pub anchor_error: Option<TrailError>,
 }
 
@@ -107,6 +108,8 @@ struct Shared {
     anchoring: tokio::sync::Mutex<()>,
     /// Recent checkpoints, and whether the chain contains each. They save reading a segment every second.
     compared: Mutex<VecDeque<(Checkpoint, bool)>>,
+    /// The last loss that this node has found in a shared trail.
+    loss: Mutex<Option<Loss>>,
     keep: Option<Duration>,
     /// Each handle of the program has a receiver.
     handles: watch::Sender<()>,
@@ -184,6 +187,7 @@ impl Trail {
             }),
             followers: broadcast::Sender::new(2 * BATCH_MAX),
             anchoring: tokio::sync::Mutex::default(),
+            loss: Mutex::default(),
             keep,
             handles,
             closing: Notify::new(),
@@ -231,12 +235,21 @@ impl Trail {
 
     /// Syncs, and passes the checkpoint to all anchors. The writer does so once a second by itself.
     ///
+    /// In a trail that replicas share, it first looks for that checkpoint in the database, which counts as an anchor
+    /// that has 2 s to answer.
+    ///
     /// # Errors
     /// Returns the errors of [`Self::sync`]. Returns [`TrailError::Missing`] or [`TrailError::Forged`] if an
     /// anchor contradicts the trail, and [`TrailError::Unavailable`] if one fails or does not answer within
     /// 10 s.
     pub async fn anchor(&self) -> Result<(), TrailError> {
         self.sync().await?;
+        let compared = self.compare().await;
+        let kept = self.advance_all().await;
+        self.loss().map_or(compared.and(kept), Err)
+    }
+
+    async fn advance_all(&self) -> Result<(), TrailError> {
         let _alone = self.0.anchoring.lock().await;
         let (checkpoint, anchors) = (self.status().durable, self.reader().anchors);
         self.remember(&checkpoint, true);
@@ -246,7 +259,7 @@ impl Trail {
             Err(_) => Err(TrailError::Unavailable("an anchor does not answer".into())),
         };
         self.0.status.send_modify(|status| {
-            status.anchor_error = kept.clone().err();
+            status.anchor_error = self.loss().or_else(|| kept.clone().err());
             if kept.is_ok() {
                 status.anchored = checkpoint.count;
             }

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tempfile::tempdir;
 use umbel::App;
 use umbel::actors::storage::DirStorage;
-use umbel::agents::trail::{Entry, Query, Trail, TrailError};
+use umbel::agents::trail::{Entry, FolderAnchor, Query, Trail, TrailError};
 use umbel::agents::{Agent, FileSessions, Script, SessionStore};
 use umbel::app::AppError;
 use umbel::database::sqlx::{self, AssertSqlSafe, Executor};
@@ -55,6 +55,11 @@ async fn notes(app: &App) -> Vec<String> {
 
 async fn execute(app: &App, sql: &str) {
     app.database().pool().execute(AssertSqlSafe(sql)).await.unwrap();
+}
+
+async fn execute_on(server: &Server, sql: &str) {
+    let pool = sqlx::AnyPool::connect(server.url("postgres").as_str()).await.unwrap();
+    pool.execute(AssertSqlSafe(sql)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,11 +125,12 @@ async fn no_change_by_a_writer_of_the_database_verifies() {
     execute(&app, "DELETE FROM agent_trail WHERE start = (SELECT max(start) FROM agent_trail)")
         .await;
     note(&app, "later").await;
+    has(&app.agents("shop").unwrap().health().problems["anchors"], "are missing");
     stop(&app).await;
     let app = start(folder.path(), &settings(&server, SECRET)).await.unwrap();
     assert!(matches!(trail(&app).verify().await, Err(TrailError::Missing { .. })));
-    execute(&app, "DELETE FROM agent_trail").await;
     stop(&app).await;
+    execute_on(&server, "DELETE FROM agent_trail").await;
     has(start(folder.path(), &settings(&server, SECRET)).await.unwrap_err(), "are missing");
 }
 
@@ -144,6 +150,59 @@ async fn a_cut_that_another_replica_has_written_over_outlasts_both() {
     let third = start().await;
     assert!(matches!(trail(&third).verify().await, Err(TrailError::Damaged { .. })));
     stop(&third).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cut_beside_an_idle_replica_outlasts_a_rolling_deployment() {
+    for cut in [
+        "DELETE FROM agent_trail WHERE segment LIKE '%removed%'",
+        "DELETE FROM agent_trail; DELETE FROM agent_trail_key",
+    ] {
+        let (Some(server), folder) = (Server::start(), tempdir().unwrap()) else { return };
+        let start = async || start(folder.path(), &settings(&server, SECRET)).await.unwrap();
+        let old = start().await;
+        for resource in ["kept", "removed", "removed"] {
+            note(&old, resource).await;
+        }
+        until(async || trail(&old).status().anchored == trail(&old).status().durable.count).await;
+        execute(&old, cut).await;
+        let new = start().await;
+        stop(&old).await;
+        trail(&new).verify().await.unwrap_err();
+        stop(&new).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_the_steps_for_a_new_trail_a_replica_with_an_anchor_reports_nothing() {
+    let (Some(server), folder) = (Server::start(), tempdir().unwrap()) else { return };
+    let disk = tempdir().unwrap();
+    let anchor = FolderAnchor(Arc::new(DirStorage::open(disk.path()).await.unwrap()));
+    let start = async || {
+        let (app, anchor) =
+            (fixture::app("shop", folder.path(), &settings(&server, SECRET)), anchor.clone());
+        let app = app.agents(move |it| {
+            let it = it.anchor(anchor.clone()).model(Script::new().echoes());
+            it.policy(lenient()).agent(Agent::new("desk"))
+        });
+        app.start().await
+    };
+    let old = start().await.unwrap();
+    note(&old, "old").await;
+    stop(&old).await;
+    for table in ["agent_trail", "agent_trail_key"] {
+        let name = "trail = 'archived DATE ' || trail WHERE trail = 'shop/shop'";
+        execute_on(&server, &format!("UPDATE {table} SET {name}")).await;
+    }
+    has(start().await.unwrap_err(), "are missing");
+
+    std::fs::rename(disk.path().join("anchors"), disk.path().join("archived")).unwrap();
+    let new = start().await.unwrap();
+    note(&new, "new").await;
+    trail(&new).anchor().await.unwrap();
+    assert_eq!(notes(&new).await, ["new"]);
+    assert!(!new.agents("shop").unwrap().health().problems.contains_key("anchors"));
+    stop(&new).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

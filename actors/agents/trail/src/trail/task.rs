@@ -48,10 +48,23 @@ impl AnyWriter {
         }
     }
 
-    async fn write(&mut self, lines: &[String], records: &mut [Record]) -> Result<(), TrailError> {
+    async fn write(
+        &mut self,
+        trail: &Trail,
+        lines: &[String],
+        records: &mut [Record],
+    ) -> Result<(), TrailError> {
         match self {
             Self::Folder(writer) => writer.write(lines).await,
-            Self::Shared(writer) => writer.write(records).await,
+            Self::Shared(writer) => {
+                // A comparison may have found later records of other nodes.
+                writer.checkpoint = trail.status().durable;
+                let written = writer.write(records).await;
+                if let Some(loss) = writer.loss.take() {
+                    trail.report(loss);
+                }
+                written
+            }
         }
     }
 }
@@ -164,14 +177,16 @@ impl Trail {
         if task.is_some() { End::Panicked } else { End::Closed }
     }
 
-    /// Writes, anchors and prunes. Returns the reason for its end.
+    /// Writes, anchors, compares and prunes. Returns the reason for its end.
     async fn run(&self, state: &mut State) -> &'static str {
         let anchoring = async {
             let mut status = self.0.status.subscribe();
             while status.wait_for(|it| it.anchored < it.durable.count).await.is_ok() {
                 sleep(ANCHOR_EVERY).await;
                 // The status has the error.
-                let _ = self.anchor().await;
+                if self.sync().await.is_ok() {
+                    let _ = self.advance_all().await;
+                }
             }
         };
         let pruning = async {
@@ -196,6 +211,7 @@ impl Trail {
             () = self.0.closing.notified() => {}
             () = self.write(state) => {}
             () = anchoring => {}
+            () = self.keep_comparing() => {}
             () = pruning => {}
             () = dropped => {}
         }
@@ -207,7 +223,7 @@ impl Trail {
             if lines.is_empty() {
                 (*lines, *records) = self.next_batch().await;
             }
-            while let Err(why) = writer.write(lines, records).await {
+            while let Err(why) = writer.write(self, lines, records).await {
                 self.0.status.send_modify(|status| status.write_error = Some(why));
                 sleep(RETRY_AFTER).await;
             }

@@ -1,4 +1,5 @@
 //! The tests of the audit trail, on real files.
 
+mod replicas;
 mod reports;
 mod tampering;
