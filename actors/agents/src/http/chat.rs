@@ -2,7 +2,9 @@
 
 mod answer;
 mod attempts;
+mod format;
 mod request;
+mod schema;
 
 use std::sync::Arc;
 
@@ -19,6 +21,7 @@ use umbel_trail::__private::digest;
 
 use self::answer::Failure;
 use self::attempts::Attempts;
+use self::format::Format;
 use self::request::Chat;
 use crate::Agents;
 use crate::handle::guest_prefix;
@@ -78,12 +81,12 @@ async fn complete(
     let number = headers.get("x-stainless-retry-count").filter(|_| id.is_empty());
     let has_tools = !agent.kind.own.is_empty() || !agent.kind.agent.patterns.is_empty();
     let prompt = chat.prompt(!agent.is_single_turn()).map_err(Failure::invalid)?.id(id);
-    let is_json = prompt.schema.is_some();
+    let format = Format::of(&agent, &prompt);
     let (created, form) = (agents.0.system.clock().now().as_secs(), chat.form());
     let head = json!({ "id": random, "created": created, "model": chat.model });
     drop(chat);
     let work = async move {
-        answer::of(agent.begin(prompt).await?.of_request(), head, form, is_json).await
+        answer::of(agent.begin(prompt).await?.of_request(), head, form, format).await
     };
     let work = work.map(IntoResponse::into_response).boxed();
     let Some(number) = number else { return Ok(work.await) };

@@ -13,7 +13,7 @@ use umbel_agents::*;
 use umbel_testkit::agents::*;
 use umbel_testkit::http;
 
-async fn serve(place: &Place, model: Script) -> (Agents, String) {
+pub(crate) async fn serve(place: &Place, model: Script) -> (Agents, String) {
     serve_kind(place, model, desk().sending("pay")).await
 }
 
@@ -23,12 +23,12 @@ async fn serve_kind(place: &Place, model: Script, kind: Agent) -> (Agents, Strin
     (agents, http::serve(routes).await + "/v1")
 }
 
-fn client(url: &str, model: &str) -> OpenAi {
+pub(crate) fn client(url: &str, model: &str) -> OpenAi {
     OpenAi::at(url).unwrap().model(model).key("sesame")
 }
 
 /// Sends a conversation of questions and answers, and returns the pieces of the next answer.
-async fn chat(client: OpenAi, texts: &[&str]) -> Result<Vec<String>, ModelError> {
+pub(crate) async fn chat(client: OpenAi, texts: &[&str]) -> Result<Vec<String>, ModelError> {
     let (mut request, pieces) = (ModelRequest::default(), Mutex::new(Vec::new()));
     request.messages.push(Message::System("ignored".into()));
     request.messages.extend(texts.iter().enumerate().map(|(at, text)| match at % 2 {
@@ -161,7 +161,7 @@ async fn attempt(url: &str, model: &str, number: u32) -> (u16, String) {
     (response.status().as_u16(), response.text().await.unwrap())
 }
 
-fn post(url: &str, body: Value) -> reqwest::RequestBuilder {
+pub(crate) fn post(url: &str, body: Value) -> reqwest::RequestBuilder {
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
     client.post(format!("{url}/chat/completions")).bearer_auth("sesame").json(&body)
 }
@@ -424,7 +424,7 @@ async fn with_a_response_format_the_model_gets_the_schema_and_the_caller_only_js
     }
     has(
         chat(format(receipt).parameter("stream", false), &["prose"]).await.unwrap_err(),
-        "is not JSON",
+        "does not fit `response_format`",
     );
     has(chat(format(schema(json!("text"))), &["one"]).await.unwrap_err(), "must be an object");
     assert_eq!(place.paid(), [5, 5]);

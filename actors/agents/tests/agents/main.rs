@@ -3,6 +3,7 @@
 
 mod budgets;
 mod chat;
+mod chat_formats;
 mod crashes;
 mod endings;
 mod expiry;

@@ -4,27 +4,32 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response, Sse, sse};
 use futures_util::{StreamExt, stream};
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use super::format::{Format, Next};
 use super::request::Form;
 use crate::expectation::unfenced;
 use crate::{AgentError, End, Event, Outcome, Turn, Usage};
 
 /// Returns the answer of a turn. `body` has the fields that the answer shares with each of its chunks.
 pub(super) async fn of(
-    turn: Turn,
+    mut turn: Turn,
     mut body: Value,
     form: Form,
-    is_json: bool,
+    mut format: Option<Format>,
 ) -> Result<Response, Failure> {
     if form != Form::Plain {
         body["object"] = "chat.completion.chunk".into();
-        return Ok(Chunks { turn: turn.with_details(), body, form, is_json, step: String::new() }
+        return Ok(Chunks { turn: turn.with_details(), body, form, format, step: String::new() }
             .into_response());
     }
-    let outcome = turn.outcome().await?;
-    let message = json!({ "role": "assistant", "content": content(&outcome, is_json)? });
+    let outcome = loop {
+        match judge(format.as_mut(), turn.outcome().await?).await? {
+            Next::End(outcome) => break outcome,
+            Next::Correction(next) => turn = *next,
+        }
+    };
+    let message = json!({ "role": "assistant", "content": content(&outcome, format.is_some()) });
     body["choices"] =
         json!([{ "index": 0, "message": message, "finish_reason": finish(&outcome)? }]);
     (body["object"], body["usage"]) = ("chat.completion".into(), usage(&outcome));
@@ -32,15 +37,20 @@ pub(super) async fn of(
     Ok(Json(body).into_response())
 }
 
-/// Returns the text of the answer. A caller that wants JSON gets it without the Markdown that models put around it.
-fn content(outcome: &Outcome, is_json: bool) -> Result<&str, Failure> {
-    if !is_json || outcome.end != End::Answered {
-        return Ok(&outcome.text);
+async fn judge(format: Option<&mut Format>, outcome: Outcome) -> Result<Next, Failure> {
+    match format {
+        Some(format) => format.judge(outcome).await,
+        None => Ok(Next::End(Box::new(outcome))),
     }
-    let json = unfenced(&outcome.text).trim();
-    serde_json::from_str::<IgnoredAny>(json).map(|_| json).map_err(|why| {
-        Failure::unanswered(format!("the turn has ended, but its answer is not JSON: {why}"))
-    })
+}
+
+/// Returns the text of the answer. A caller that wants JSON gets it without the Markdown that models put around it.
+fn content(outcome: &Outcome, is_json: bool) -> &str {
+    if is_json && outcome.end == End::Answered {
+        unfenced(&outcome.text).trim()
+    } else {
+        &outcome.text
+    }
 }
 
 fn finish(outcome: &Outcome) -> Result<&'static str, Failure> {
@@ -67,8 +77,8 @@ struct Chunks {
     turn: Turn,
     body: Value,
     form: Form,
-    /// True if only the last answer is sent, because the texts of earlier steps would spoil its JSON.
-    is_json: bool,
+    /// With a format, only the last answer is sent, because the texts of earlier steps would spoil its JSON.
+    format: Option<Format>,
     /// The text of the current step that was sent.
     step: String,
 }
@@ -83,12 +93,12 @@ impl Chunks {
     /// Returns the chunks for the next event of the turn.
     async fn next(&mut self) -> Option<Vec<Value>> {
         let wait = match self.turn.next().await? {
-            Event::Text(text) if !self.is_json => {
+            Event::Text(text) if self.format.is_none() => {
                 self.step += &text;
                 return Some(vec![self.chunk(json!({ "content": text }), None)]);
             }
             Event::Ended(outcome) => {
-                return Some(self.last(&outcome).unwrap_or_else(|why| vec![why.body()]));
+                return Some(self.ended(outcome).await.unwrap_or_else(|why| vec![why.body()]));
             }
             Event::Interrupted(why) => {
                 return Some(vec![Failure::from(AgentError::Interrupted(why)).body()]);
@@ -112,9 +122,20 @@ impl Chunks {
         Some(paragraph.into_iter().chain(notice).collect())
     }
 
+    /// Returns the chunks for the end of a turn. There are none if a correction follows.
+    async fn ended(&mut self, outcome: Outcome) -> Result<Vec<Value>, Failure> {
+        match judge(self.format.as_mut(), outcome).await? {
+            Next::End(outcome) => self.last(&outcome),
+            Next::Correction(turn) => {
+                self.turn = turn.with_details();
+                Ok(Vec::new())
+            }
+        }
+    }
+
     /// Returns the last chunks, with the part of the answer that was not streamed.
     fn last(&self, outcome: &Outcome) -> Result<Vec<Value>, Failure> {
-        let rest = content(outcome, self.is_json)?.strip_prefix(&self.step).unwrap_or("");
+        let rest = content(outcome, self.format.is_some()).strip_prefix(&self.step).unwrap_or("");
         let mut chunks = vec![self.chunk(json!({ "content": rest }), Some(finish(outcome)?))];
         chunks[0]["outcome"] = json!(outcome);
         if self.form == Form::StreamedWithUsage {
