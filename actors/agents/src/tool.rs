@@ -48,9 +48,11 @@ pub trait ToolSource: Send + Sync + 'static {
         None
     }
 
-    /// Returns the remote servers, which may drop tools: the prefix of each one's tools, and the tools that it has had.
-    #[doc(hidden)]
-    fn servers(&self) -> Vec<(String, Vec<String>)> {
+    /// Returns the tools that a remote server may drop: the name of each that it has had, and a pattern such as
+    /// `files.*` for all others.
+    ///
+    /// If a kind's configuration lists such a tool and it is missing, the health reports that, and the start succeeds.
+    fn remote_names(&self) -> Vec<String> {
         Vec::new()
     }
 

@@ -175,12 +175,12 @@ impl ToolSource for Mcp {
         self.find(tool)?.0.peer().err()
     }
 
-    fn servers(&self) -> Vec<(String, Vec<String>)> {
-        let servers = self.0.iter().map(|(name, link)| {
-            let pinned = link.pins.of(name).unwrap_or_default().into_keys();
-            (format!("{name}."), pinned.map(|tool| format!("{name}.{tool}")).collect())
+    fn remote_names(&self) -> Vec<String> {
+        let names = self.0.iter().flat_map(|(server, link)| {
+            let pinned = link.pins.of(server).unwrap_or_default().into_keys();
+            pinned.chain(["*".into()]).map(move |tool| format!("{server}.{tool}"))
         });
-        servers.collect()
+        names.collect()
     }
 
     fn problems(&self) -> Vec<String> {

@@ -24,12 +24,11 @@ use umbel_agents::BoxFuture;
 use umbel_derive::DebugAsDisplay;
 use umbel_secret::Secret;
 
-use crate::connection::Failure;
-
 const RENEWAL_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) type HttpError = StreamableHttpError<reqwest::Error>;
 
+type Failure = Box<dyn std::error::Error + Send + Sync>;
 type Source = Arc<dyn Fn() -> BoxFuture<'static, Result<Secret, String>> + Send + Sync>;
 type Headers = HashMap<HeaderName, HeaderValue>;
 
