@@ -141,7 +141,8 @@ impl Actor for Sandbox {
         }
         self.advance(context);
         if self.lifecycle.state() == State::Terminated && self.commands == 0 {
-            context.stop();
+            // A stop would turn a late `Event::Died` into a dead letter, which a shutdown reports as a loss.
+            context.address().drain();
         }
         Ok(())
     }

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
+use umbel_actors::System;
 use umbel_sandboxes::{
-    AuditQuery, Create, Exit, Isolation, Keep, Level, SandboxError, State, Tools,
+    AuditQuery, Create, Exit, Isolation, Keep, Level, SandboxError, Sandboxes, SandboxesOptions,
+    State, Template, Tools,
 };
 
 use crate::support::{Place, command, everywhere, open_directory, shell, state, until};
@@ -96,6 +99,26 @@ async fn terminate_works_in_every_state_and_twice() {
         );
         assert_eq!(place.sandboxes.list(), []);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_terminated_sandbox_leaves_no_dead_letter() {
+    let system = System::new("test");
+    let sandboxes = Sandboxes::start(&system, SandboxesOptions::from_env().unwrap()).await.unwrap();
+    let small = Template::from_toml("resources.memory_gb = 0.125").unwrap();
+    sandboxes.templates().register("small", small).unwrap();
+    let mut letters = system.dead_letters();
+    // The message about the end of the processes races with the end of the actor.
+    for round in 0..200 {
+        let sandbox = sandboxes.create(Create::new("ada").template("small")).await.unwrap();
+        if round % 2 == 1 {
+            sandbox.hibernate(Keep::Files).await.unwrap();
+        }
+        sandbox.terminate().await.unwrap();
+    }
+    sandboxes.shutdown().await;
+    let letter = letters.recv().now_or_never().flatten();
+    assert!(letter.is_none(), "{letter:?}");
 }
 
 #[tokio::test]
