@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join, join_all};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::__private::after;
 use umbel_actors::__private::stages::{Deadline, Stage, Staged};
@@ -133,11 +133,13 @@ impl Shared {
         }
         // A call of another node that begins late would be cut off.
         let marks: Vec<_> = instances.iter().map(|it| it.mark_as_leaving()).collect();
-        let _ = timeout_at(until, join_all(marks)).await;
-        #[cfg(feature = "http")]
-        if !self.http.stop_modules(until).await {
-            self.resources.losses.add("the HTTP server (requests were cut off)".to_owned());
-        }
+        let requests = async {
+            #[cfg(feature = "http")]
+            if !self.http.stop_modules(until).await {
+                self.resources.losses.add("the HTTP server (requests were cut off)".to_owned());
+            }
+        };
+        let _ = join(timeout_at(until, join_all(marks)), requests).await;
         for instance in &instances {
             instance.finish_tasks(until).await;
         }
