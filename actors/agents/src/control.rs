@@ -136,6 +136,12 @@ impl Control {
         runtime.trail().add_anchor(SessionAnchor::new(runtime.store.clone(), trail));
     }
 
+    /// Lets the stop save the sandboxes also on the last node, because they end with the agents.
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    pub fn expect_end_of_sandboxes(&self) {
+        self.agents.0.sandboxing.expect_end();
+    }
+
     /// Returns whether the supervision tree has ended.
     pub fn has_ended(&self) -> bool {
         self.agents.0.tree.get().is_some_and(|it| it.cell().get_status() >= ActorStatus::Stopping)

@@ -34,6 +34,8 @@ const LOST_AFTER: Duration = Duration::from_secs(10);
 /// Number of lost sandboxes whose ids an agent's journal keeps.
 const LOST_MAX: usize = 16;
 
+const OTHER_SANDBOX: &str = "this command needs another level of isolation than the last one, so it runs in another sandbox, with other files";
+
 const SEARCH_EVERY: Duration = Duration::from_millis(500);
 
 /// The parts of a node that find, move and remove the sandboxes of its agents.
@@ -61,8 +63,8 @@ pub(crate) struct Need<'a> {
 /// The sandbox for a command.
 pub(crate) struct Located {
     pub(crate) found: Found,
-    /// The reason why it lacks the agent's earlier files.
-    pub(crate) loss: Option<String>,
+    /// The warning that it lacks the agent's earlier files.
+    pub(crate) warning: Option<String>,
 }
 
 impl Sandboxing {
@@ -144,11 +146,14 @@ impl Sandboxing {
         let last = record.last.replace(need.at);
         if recorded.as_ref() != Some(&found.id) || last != Some(need.at) {
             if last.is_some_and(|it| it != need.at) {
-                let why = "this command needs another level of isolation than the last one";
-                record.losses.insert(need.at, why.into());
+                record.losses.entry(need.at).or_insert_with(|| OTHER_SANDBOX.into());
             }
             record.has_strays |= loss.is_some();
-            record.losses.extend(loss.clone().map(|why| (need.at, why)));
+            if let Some(why) = &loss {
+                tracing::warn!(target: "umbel::agent", kind = need.kind, why, "an agent has lost the files of its sandbox");
+                let warning = format!("the earlier files of the sandbox are lost, because {why}");
+                record.losses.insert(need.at, warning);
+            }
             record.kind = need.kind.into();
             record.sandboxes.insert(need.at, found.id.clone());
             record.write(&*self.store, need.agent_id, None).await.map_err(store_failed)?;
@@ -158,7 +163,7 @@ impl Sandboxing {
         {
             tracing::warn!(target: "umbel::agent", %why, "the saved files of a sandbox stay until its agent is forgotten");
         }
-        Ok(Located { found, loss: record.losses.remove(&need.at) })
+        Ok(Located { found, warning: record.losses.remove(&need.at) })
     }
 
     /// Notes that a command has reported the loss. After a failure, the next command reports it again.

@@ -237,6 +237,11 @@ impl Part for Definition {
                 }
                 return Vec::new();
             };
+            #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+            if App::of(&self.context).is_ok_and(|app| app.sandboxes(self.context.name()).is_some())
+            {
+                running.control.expect_end_of_sandboxes();
+            }
             // A task of its own, so that a cancelled wait leaves no seats without agents.
             tokio::spawn(async move { running.stop(until).await })
                 .await

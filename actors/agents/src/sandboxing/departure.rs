@@ -27,10 +27,14 @@ const MARK_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 pub(super) struct Commands {
     /// True if no further command begins.
     is_leaving: bool,
+    /// True if the sandboxes end with the agents, although the system goes on.
+    is_ending: bool,
     /// Number of running commands, by the owners of their sandboxes.
     running: BTreeMap<String, usize>,
     /// The owners whose commands were killed, so that their files could be saved.
     killed: BTreeSet<String>,
+    /// The reason of each save that has failed, by the id of its sandbox.
+    unsaved: BTreeMap<String, String>,
 }
 
 /// A command that keeps its sandbox from being saved.
@@ -67,79 +71,94 @@ impl Sandboxing {
         self.commands.lock().is_leaving = true;
     }
 
-    /// Saves the sandboxes of some kinds for the next node, and ends them. Returns a line for each kind of loss.
+    /// Notes that the sandboxes end together with the agents, so that the last node saves them too.
+    pub(crate) fn expect_end(&self) {
+        self.commands.lock().is_ending = true;
+    }
+
+    /// Saves the sandboxes of some kinds for the next node, and ends them. Returns a line for each kind of loss,
+    /// also for those of an earlier call.
     ///
-    /// A command has two thirds of the time to end. The last node keeps the sandboxes that have a state directory.
+    /// The last node keeps those that outlast its agents.
     pub(crate) async fn leave(
         &self,
         sandboxes: &Sandboxes,
         has_kind: impl Fn(&str) -> bool + Sync,
         until: Instant,
     ) -> Vec<String> {
-        if !self
-            .cluster
-            .as_ref()
-            .is_some_and(|it| it.has_peers() || !has_state_directory(sandboxes))
-        {
-            return Vec::new();
+        let is_ending = self.system.is_ending() || self.commands.lock().is_ending;
+        let would_be_lost = is_ending && !has_state_directory(sandboxes);
+        if self.cluster.as_ref().is_some_and(|it| it.has_peers() || would_be_lost) {
+            self.save_all(sandboxes, has_kind, until).await;
         }
+        let Commands { unsaved, killed, .. } = &*self.commands.lock();
+        let mut losses = Vec::new();
+        if let Some(why) = unsaved.values().next() {
+            losses.push(format!("sandboxes whose files were not saved: {}; {why}", unsaved.len()));
+        }
+        if !killed.is_empty() {
+            losses.push(format!("commands that were killed: {}", killed.len()));
+        }
+        losses
+    }
+
+    async fn save_all(
+        &self,
+        sandboxes: &Sandboxes,
+        has_kind: impl Fn(&str) -> bool + Sync,
+        until: Instant,
+    ) {
         self.refuse_commands();
         // A second save would replace files that the next node is reading.
         let _alone = timeout_at(until, self.leaving.lock()).await;
         let kill_at = until - until.saturating_duration_since(Instant::now()) / 3;
         let (has_kind, slots) = (&has_kind, &Semaphore::new(SAVES_MAX));
         let saves = owned(sandboxes).into_iter().map(|(owner, sandbox)| async move {
-            let save = async {
-                self.end_commands(&owner, &sandbox, kill_at).await?;
-                let _slot = slots.acquire().await?;
-                self.save(&owner, &sandbox, has_kind).await
-            };
+            let save = self.save(&owner, &sandbox, has_kind, slots, kill_at);
             let saved = timeout_at(until, save).await;
-            saved.unwrap_or_else(|_| Err("the time was too short".into())).err()
+            let unsaved = &mut self.commands.lock().unsaved;
+            match saved.unwrap_or_else(|_| Err("the time was too short".into())) {
+                Ok(()) => unsaved.remove(sandbox.id()),
+                Err(why) => unsaved.insert(sandbox.id().into(), why.to_string()),
+            };
         });
-        let failures = Vec::from_iter(join_all(saves).await.into_iter().flatten());
-        let mut losses = Vec::new();
-        if let Some(why) = failures.first() {
-            losses.push(format!("sandboxes whose files were not saved: {}; {why}", failures.len()));
-        }
-        let killed = self.commands.lock().killed.len();
-        if killed > 0 {
-            losses.push(format!("commands that were killed: {killed}"));
-        }
-        losses
+        join_all(saves).await;
     }
 
-    /// Waits for the commands of a sandbox, and kills those that still run at a time.
-    async fn end_commands(
+    /// Saves a sandbox once it is not in use. From `kill_at` on, it kills the processes that use it.
+    async fn save(
         &self,
         owner: &str,
         sandbox: &SandboxRef,
+        has_kind: &(impl Fn(&str) -> bool + Sync),
+        slots: &Semaphore,
         kill_at: Instant,
-    ) -> Result<(), SandboxError> {
-        while self.commands.lock().running.contains_key(owner) {
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let (agent_id, at) = parts_of(owner).expect("only such owners are listed");
+        let slot = slots.acquire().await?;
+        // This also waits for the unpacking of saved files, which no kill may interrupt.
+        let record = self.read(agent_id).await?;
+        drop(slot);
+        let is_current = record.sandboxes.get(&at).is_some_and(|id| id == sandbox.id());
+        if !is_current || !has_kind(&record.kind) {
+            return Ok(());
+        }
+        loop {
+            if !self.commands.lock().running.contains_key(owner) {
+                let _slot = slots.acquire().await?;
+                match files::save(&*self.store, owner, sandbox).await {
+                    Ok(()) => return Ok(sandbox.terminate().await?),
+                    // The command of a cancelled turn goes on.
+                    Err(why) if matches!(why.downcast_ref(), Some(SandboxError::InUse)) => {}
+                    Err(why) => return Err(why),
+                }
+            }
             if Instant::now() >= kill_at {
                 self.commands.lock().killed.insert(owner.into());
                 sandbox.kill_processes().await?;
             }
             sleep(CHECK_EVERY).await;
         }
-        Ok(())
-    }
-
-    async fn save(
-        &self,
-        owner: &str,
-        sandbox: &SandboxRef,
-        has_kind: &(impl Fn(&str) -> bool + Sync),
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let (agent_id, at) = parts_of(owner).expect("only such owners are listed");
-        let record = self.read(agent_id).await?;
-        let is_current = record.sandboxes.get(&at).is_some_and(|id| id == sandbox.id());
-        if is_current && has_kind(&record.kind) {
-            files::save(&*self.store, owner, sandbox).await?;
-            sandbox.terminate().await?;
-        }
-        Ok(())
     }
 
     /// Ends the sandboxes that were forgotten or replaced while this node was away, and removes old marks.

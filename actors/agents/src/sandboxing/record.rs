@@ -20,7 +20,7 @@ pub(super) struct Record {
     /// The position of the last command.
     #[serde(default)]
     pub(super) last: Option<usize>,
-    /// The reason of each loss that no command has reported yet, by the same positions.
+    /// The warning for each loss that no command has reported yet, by the same positions.
     pub(super) losses: BTreeMap<usize, String>,
     /// The ids of the last sandboxes that have counted as lost. A node that has one ends it.
     pub(super) lost: Vec<String>,

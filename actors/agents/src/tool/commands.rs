@@ -181,15 +181,11 @@ impl ToolSource for Commands {
                 created.map_err(|why| ToolError::NotExecuted(why.to_string()))
             };
             let fits = |it: &Found| self.fits(&it.template, at);
-            let Located { found, loss } =
+            let Located { found, warning } =
                 sandboxing.locate(&self.sandboxes, &need, fits, create).await?;
             if !found.template.bandwidth.is_within(booked) {
                 tracing::warn!(target: "umbel::agent", sandbox = found.id, "the booked bandwidth is not enforced: set `bandwidth` in the template, and terminate this sandbox");
             }
-            let warning = loss.map(|why| {
-                tracing::warn!(target: "umbel::agent", kind, why, "an agent has lost the files of its sandbox");
-                format!("the earlier files of the sandbox are lost, because {why}")
-            });
             let result =
                 sandboxing.run(&self.sandboxes, &owner, &found, command, warning.as_deref()).await;
             let Some(warning) = warning else { return result.map(Into::into) };

@@ -175,7 +175,7 @@ async fn a_command_runs_on_runc_until_private_data_demands_gvisor() {
     has(say(&ada, run).await, "runc-");
     let stricter = ada.ask(Prompt::new(run).label(PRIVATE)).await.unwrap();
     has(stricter.text, "gvisor-");
-    has(stricter.warnings.concat(), "the earlier files of the sandbox are lost");
+    has(stricter.warnings.concat(), "it runs in another sandbox");
     assert_eq!(ada.ask(run).await.unwrap().warnings, [""; 0]);
     sandboxes.shutdown().await;
 }

@@ -27,6 +27,18 @@ async fn begin_payment(app: &App, shop: &Shop) {
     until(async || !shop.paid.lock().is_empty()).await;
 }
 
+/// Waits until a sandbox has the file `begun`.
+async fn until_a_command_has_begun(app: &App) {
+    let (all, mut files) = (app.sandboxes("shop").unwrap(), String::new());
+    until(async || {
+        for view in all.list() {
+            files += &all.get(&view.id).unwrap().run(["ls"]).await.unwrap().stdout;
+        }
+        files.contains("begun")
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_call_and_a_late_command_cost_no_sandbox_its_files() {
     let (folder, shop) = (tempdir().unwrap(), Shop::default());
@@ -38,14 +50,7 @@ async fn a_late_call_and_a_late_command_cost_no_sandbox_its_files() {
     begin_payment(&first, &shop).await;
     let second = analysts(folder.path(), "", None).start().await.unwrap();
     let leave = async {
-        let (all, mut begun) = (first.sandboxes("shop").unwrap(), String::new());
-        until(async || {
-            for view in all.list() {
-                begun += &all.get(&view.id).unwrap().run(["ls"]).await.unwrap().stdout;
-            }
-            begun.contains("begun")
-        })
-        .await;
+        until_a_command_has_begun(&first).await;
         first.shutdown(DEADLINE).await
     };
     let (_, report) = tokio::join!(run(&second, 1, "touch begun; sleep 59"), leave);
@@ -53,6 +58,22 @@ async fn a_late_call_and_a_late_command_cost_no_sandbox_its_files() {
     for key in [0, 1] {
         has(run(&second, key, "cat notes").await.text, "kept");
     }
+    stop(&second).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_of_a_cancelled_turn_costs_its_sandbox_no_file() {
+    let folder = tempdir().unwrap();
+    let first = analysts(folder.path(), "", None).start().await.unwrap();
+    run(&first, 0, "echo kept > notes").await;
+    let agent = first.agent("analyst", "0").unwrap();
+    let turn = agent.begin(r#"run {"command": "touch begun; sleep 59"}"#).await.unwrap();
+    until_a_command_has_begun(&first).await;
+    agent.cancel().await.unwrap();
+    turn.outcome().await.unwrap();
+    let second = analysts(folder.path(), "", None).start().await.unwrap();
+    has(first.shutdown(DEADLINE).await, "commands that were killed: 1");
+    has(run(&second, 0, "cat notes").await.text, "kept");
     stop(&second).await;
 }
 
