@@ -139,6 +139,11 @@ impl Sandboxing {
                     }
                     (None, None) => None,
                 };
+                // A leave has begun meanwhile. The journal stays as it is, so that saved files need no second save.
+                if let Err(why) = self.begin_command(&owner) {
+                    let _ = sandbox.terminate().await;
+                    return Err(why.into());
+                }
                 Found::here(sandboxes, sandbox.id())
                     .ok_or_else(|| ToolError::unavailable("the sandbox has ended"))?
             }

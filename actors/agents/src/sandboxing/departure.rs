@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
-use umbel_sandboxes::__private::has_state_directory;
-use umbel_sandboxes::{SandboxError, SandboxRef, Sandboxes, State};
+use umbel_sandboxes::__private::{has_files, has_state_directory};
+use umbel_sandboxes::{SandboxError, SandboxRef, Sandboxes};
 
 use super::record::{PREFIX, Record};
 use super::request::Refusal;
@@ -16,6 +16,9 @@ use crate::store::StoreError;
 
 /// Number of sandboxes that are saved at a time.
 const SAVES_MAX: usize = 4;
+
+/// Number of kills after which a sandbox counts as used by a transfer, which no kill ends.
+const KILLS_MAX: usize = 100;
 
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
@@ -90,6 +93,9 @@ impl Sandboxing {
         let would_be_lost = is_ending && !has_state_directory(sandboxes);
         if self.cluster.as_ref().is_some_and(|it| it.has_peers() || would_be_lost) {
             self.save_all(sandboxes, has_kind, until).await;
+        } else {
+            // The peers have left since an earlier call, so this node keeps the sandboxes that it still has.
+            self.commands.lock().unsaved.retain(|id, _| !has_files(sandboxes, id));
         }
         let Commands { unsaved, killed, .. } = &*self.commands.lock();
         let mut losses = Vec::new();
@@ -116,16 +122,24 @@ impl Sandboxing {
         let saves = owned(sandboxes).into_iter().map(|(owner, sandbox)| async move {
             let save = self.save(&owner, &sandbox, has_kind, slots, kill_at);
             let saved = timeout_at(until, save).await;
-            let unsaved = &mut self.commands.lock().unsaved;
             match saved.unwrap_or_else(|_| Err("the time was too short".into())) {
-                Ok(()) => unsaved.remove(sandbox.id()),
-                Err(why) => unsaved.insert(sandbox.id().into(), why.to_string()),
-            };
+                Ok(is_saved) => {
+                    self.commands.lock().unsaved.remove(sandbox.id());
+                    if is_saved && let Ok(Err(why)) = timeout_at(until, sandbox.terminate()).await {
+                        tracing::warn!(target: "umbel::agent", %why, "a sandbox stays on this node, although its files are saved");
+                    }
+                }
+                Err(why) => {
+                    self.commands.lock().unsaved.insert(sandbox.id().into(), why.to_string());
+                }
+            }
         });
         join_all(saves).await;
     }
 
     /// Saves a sandbox once it is not in use. From `kill_at` on, it kills the processes that use it.
+    ///
+    /// Returns `false` if the sandbox is not the current one of an agent of these kinds.
     async fn save(
         &self,
         owner: &str,
@@ -133,29 +147,35 @@ impl Sandboxing {
         has_kind: &(impl Fn(&str) -> bool + Sync),
         slots: &Semaphore,
         kill_at: Instant,
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    ) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
         let (agent_id, at) = parts_of(owner).expect("only such owners are listed");
-        let slot = slots.acquire().await?;
-        // This also waits for the unpacking of saved files, which no kill may interrupt.
-        let record = self.read(agent_id).await?;
-        drop(slot);
+        let record = {
+            // This waits for the unpacking of saved files, which no kill may interrupt.
+            let _lock = self.lock(agent_id).await;
+            let _slot = slots.acquire().await?;
+            Record::read(&*self.store, agent_id).await?
+        };
         let is_current = record.sandboxes.get(&at).is_some_and(|id| id == sandbox.id());
         if !is_current || !has_kind(&record.kind) {
-            return Ok(());
+            return Ok(false);
         }
+        let mut kills = 0;
         loop {
             if !self.commands.lock().running.contains_key(owner) {
                 let _slot = slots.acquire().await?;
                 match files::save(&*self.store, owner, sandbox).await {
-                    Ok(()) => return Ok(sandbox.terminate().await?),
+                    Ok(()) => return Ok(true),
                     // The command of a cancelled turn goes on.
-                    Err(why) if matches!(why.downcast_ref(), Some(SandboxError::InUse)) => {}
+                    Err(why)
+                        if matches!(why.downcast_ref(), Some(SandboxError::InUse))
+                            && kills < KILLS_MAX => {}
                     Err(why) => return Err(why),
                 }
             }
             if Instant::now() >= kill_at {
                 self.commands.lock().killed.insert(owner.into());
                 sandbox.kill_processes().await?;
+                kills += 1;
             }
             sleep(CHECK_EVERY).await;
         }
@@ -187,7 +207,7 @@ impl Sandboxing {
 
 /// Returns the sandboxes that have files and may belong to agents, with their owners.
 fn owned(sandboxes: &Sandboxes) -> Vec<(String, SandboxRef)> {
-    let views = sandboxes.list().into_iter().filter(|it| it.status != State::Failed);
+    let views = sandboxes.list().into_iter().filter(|it| has_files(sandboxes, &it.id));
     let all = views.filter_map(|view| Some((view.agent_id?, sandboxes.get(&view.id)?)));
     all.filter(|(owner, _)| parts_of(owner).is_some()).collect()
 }

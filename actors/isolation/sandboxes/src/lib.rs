@@ -94,6 +94,6 @@ pub use view::SandboxView;
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::sandboxes::{adopt_options, ended, has_state_directory};
+    pub use crate::sandboxes::{adopt_options, ended, has_files, has_state_directory};
     pub use crate::transfer::{export, import};
 }

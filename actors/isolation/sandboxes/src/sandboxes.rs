@@ -283,6 +283,11 @@ impl Sandboxes {
     }
 }
 
+/// Returns whether a sandbox exists and has its files. One that has failed may still have them in an image.
+pub fn has_files(sandboxes: &Sandboxes, id: &str) -> bool {
+    sandboxes.shared.table.lock().entries.get(id).is_some_and(|it| !it.is_lost)
+}
+
 /// Returns whether hibernated sandboxes survive a restart.
 #[must_use]
 pub fn has_state_directory(sandboxes: &Sandboxes) -> bool {
