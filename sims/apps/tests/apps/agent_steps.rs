@@ -56,7 +56,7 @@ fn a_shutdown_stops_turns_between_two_steps_and_the_next_node_pays_the_rest_once
         let desk = |key: u64| app.agent("desk", &key.to_string()).unwrap();
         if machine.number() == 0 {
             // A client in another process waits for each turn, also for those of the other node.
-            let streams = join_all((0..AGENTS).map(async |key| {
+            let streams = join_all((0..AGENTS).map(|key| async move {
                 sleep(SECOND / 4 * key as u32).await;
                 let request =
                     reqwest::Client::new().post(format!("http://n0:8080/api/agents/desk/{key}"));
