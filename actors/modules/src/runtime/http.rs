@@ -19,11 +19,13 @@ use umbel_http::__private::Group;
 use umbel_http::{HttpServer, Problem, Routes};
 use umbel_services::Failure;
 
+use self::cut_off::unless_cut_off;
 use super::admin_token::AdminToken;
 use super::instance::Instance;
 use super::lifecycle::InstanceStatus;
 use super::parts::{HttpParts, RouterLayer};
 use super::requests::PendingRequests;
+use crate::context::ModuleContext;
 use crate::error::LoadError;
 use crate::options::SHUTDOWN_DELAY;
 
@@ -129,16 +131,12 @@ impl Http {
     }
 
     fn with_layers(&self, instance: &Instance, router: Router) -> Router {
-        let status = instance.status().clone();
-        let is_held = instance.is_held();
-        let is_up = from_fn(move |request, next: Next| {
-            while_up(status.clone(), is_held.clone(), request, next)
+        let owner = Arc::new(RouteOwner {
+            status: instance.status().clone(),
+            is_held: instance.is_held(),
+            context: instance.context.clone(),
         });
-        let context = instance.context.clone();
-        let is_cut_off = from_fn(move |request, next: Next| {
-            cut_off::unless_cut_off(context.clone(), request, next)
-        });
-        let router = router.layer(is_cut_off).layer(is_up);
+        let router = router.layer(from_fn(move |request, next| owner.clone().serve(request, next)));
         self.layers.iter().fold(router, |router, layer| layer(router))
     }
 
@@ -215,20 +213,25 @@ fn addresses(server: Option<&HttpServer>) -> Vec<SocketAddr> {
     server.map(|server| server.addresses().to_vec()).unwrap_or_default()
 }
 
-/// Answers 503 while the application starts, or the module is being restarted.
-async fn while_up(
+/// The instance to which some routes belong. axum clones a layer several times for each request, so all
+/// checks are in one layer, which has only a pointer to this.
+struct RouteOwner {
     status: Arc<InstanceStatus>,
     is_held: Arc<AtomicBool>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let detail = if is_held.load(Ordering::Acquire) {
-        "the application is starting"
-    } else if status.is_up() {
-        return next.run(request).await;
-    } else {
-        "the module has failed and is being restarted"
-    };
-    let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE).detail(detail);
-    problem.retry_after(Duration::from_secs(1)).into_response()
+    context: ModuleContext,
+}
+
+impl RouteOwner {
+    /// Handles a request, but answers 503 while the application starts, or the module is being restarted.
+    async fn serve(self: Arc<Self>, request: Request, next: Next) -> Response {
+        let detail = if self.is_held.load(Ordering::Acquire) {
+            "the application is starting"
+        } else if self.status.is_up() {
+            return unless_cut_off(&self.context, request, next).await;
+        } else {
+            "the module has failed and is being restarted"
+        };
+        let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE).detail(detail);
+        problem.retry_after(Duration::from_secs(1)).into_response()
+    }
 }

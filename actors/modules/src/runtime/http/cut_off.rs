@@ -26,11 +26,11 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// Handles a request, but answers 503 if its instance is cut off before the response begins.
 pub(super) async fn unless_cut_off(
-    context: ModuleContext,
+    context: &ModuleContext,
     request: Request,
     next: Next,
 ) -> Response {
-    let (phases, drain) = (context.phases().clone(), context.options().drain);
+    let (phases, drain) = (context.phases(), context.options().drain);
     let is_get = request.method() == Method::GET;
     // Programs on a plain runtime rely on all of `drain` for their streams.
     let may_end = is_get && context.resources().extension.is_some();
@@ -44,11 +44,12 @@ pub(super) async fn unless_cut_off(
         }
     };
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let end = UpgradeEnd::new(after_grace(phases.clone(), drain), cut_off(phases));
+        let end = UpgradeEnd::new(after_grace(phases.clone(), drain), cut_off(phases.clone()));
         response.extensions_mut().insert(end);
         return response;
     }
     if is_get && let Some(reader) = Reader::of(&mut response) {
+        let phases = phases.clone();
         reader.end_at(move || {
             let phases = phases.clone();
             Box::pin(async move { phases.until(Phase::Retiring).await })
@@ -63,6 +64,7 @@ pub(super) async fn unless_cut_off(
     // one result, which must not look complete if it is not.
     let kind = response.headers().get(header::CONTENT_TYPE);
     let is_feed = may_end && kind.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
+    let phases = phases.clone();
     let end = if is_feed { after_grace(phases, drain) } else { cut_off(phases) };
     response.map(|body| Body::new(AbortableBody { body, end: end.fuse(), is_feed }))
 }
