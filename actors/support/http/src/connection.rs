@@ -99,16 +99,16 @@ impl ServerContext {
         }
     }
 
-    async fn answer(
+    fn answer(
         &self,
         request: hyper::Request<Incoming>,
         peer: SocketAddr,
         phases: Arc<Phases>,
         is_over_limit: bool,
-    ) -> hyper::Response<TrackedBody> {
+    ) -> impl Future<Output = hyper::Response<TrackedBody>> {
         let mut request = RequestBody::wrap(request, &phases);
         request.extensions_mut().insert(ConnectInfo(peer));
-        self.dispatch.answer(request, phases, is_over_limit).await
+        self.dispatch.answer(request, phases, is_over_limit)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The deadline of a request, which its route can change.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -107,7 +108,7 @@ impl RequestTimer {
     pub(crate) async fn limit<T>(
         &self,
         grace: Duration,
-        work: impl Future<Output = T>,
+        work: Pin<&mut impl Future<Output = T>>,
     ) -> Result<T, Duration> {
         let expired = async {
             loop {

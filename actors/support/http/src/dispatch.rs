@@ -5,6 +5,7 @@ mod layers;
 use std::fmt;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -186,7 +187,7 @@ impl Routed {
         };
         let is_get = request.method() == Method::GET;
         let is_repetition = is_get && repeats_feed(request.headers(), request.uri());
-        let mut response = self.guard(Duration::ZERO, self.deliver(request)).await;
+        let mut response = self.guard(Duration::ZERO, pin!(self.deliver(request))).await;
         if let Some(origin) = &origin {
             origins.warn_if_unchecked(origin, &mut response);
         }
@@ -217,13 +218,19 @@ impl Routed {
 
     /// Returns the response of `answer`, with its plain errors as problems. Returns an error response if
     /// it panics, or exceeds the deadline by more than `grace`.
-    async fn guard(&self, grace: Duration, answer: impl Future<Output = Response>) -> Response {
+    ///
+    /// The caller pins `answer`, because each `async fn` that takes a future by value doubles its size.
+    async fn guard(
+        &self,
+        grace: Duration,
+        answer: Pin<&mut impl Future<Output = Response>>,
+    ) -> Response {
         let answer = async {
             let response = answer.await;
             // A response to HEAD has no body, although its headers may describe one.
             if self.is_head { response } else { Problem::of(response).await }
         };
-        match self.timer.limit(grace, AssertUnwindSafe(answer).catch_unwind()).await {
+        match self.timer.limit(grace, pin!(AssertUnwindSafe(answer).catch_unwind())).await {
             Ok(Ok(response)) => response,
             Ok(Err(_)) => Problem::new(StatusCode::INTERNAL_SERVER_ERROR)
                 .detail("the handler panicked: see the log of the process")
@@ -245,11 +252,8 @@ const CLOSE: HeaderValue = HeaderValue::from_static("close");
 const PROMETHEUS: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
-async fn call(router: &Router, request: Request) -> Response {
-    match router.clone().call(request).await {
-        Ok(response) => response,
-        Err(never) => match never {},
-    }
+fn call(router: &Router, request: Request) -> impl Future<Output = Response> {
+    router.clone().call(request).map(|Ok(response)| response)
 }
 
 /// Returns the response for a path, or the whole server, that has no router at the moment.

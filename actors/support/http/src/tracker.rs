@@ -6,7 +6,7 @@ use axum::Error;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Method, StatusCode, Uri};
 use hyper::body::{Frame, SizeHint};
-use metrics::SharedString;
+use metrics::{Gauge, SharedString};
 use tokio::time::Instant;
 
 use crate::phase::Phases;
@@ -20,6 +20,7 @@ pub(crate) struct RequestTracker {
     method: Method,
     uri: Uri,
     begun: Instant,
+    in_progress: Gauge,
     /// `None` until there is a response.
     pub(crate) status: Option<StatusCode>,
     phases: Arc<Phases>,
@@ -35,9 +36,11 @@ impl RequestTracker {
         phases: Arc<Phases>,
     ) -> Self {
         phases.begin();
-        in_progress(&prefix).increment(1.0);
+        let in_progress =
+            metrics::gauge!("umbel_http_requests_under_way", "prefix" => prefix.clone());
+        in_progress.increment(1.0);
         let begun = Instant::now();
-        Self { prefix, method, uri, begun, status: None, phases, generation }
+        Self { prefix, method, uri, begun, in_progress, status: None, phases, generation }
     }
 
     /// Returns the method as a label. Clients can send any method, so only the known ones become
@@ -56,10 +59,6 @@ impl RequestTracker {
     }
 }
 
-fn in_progress(prefix: &SharedString) -> metrics::Gauge {
-    metrics::gauge!("umbel_http_requests_under_way", "prefix" => prefix.clone())
-}
-
 impl Drop for RequestTracker {
     fn drop(&mut self) {
         let status = match self.status.map(|status| status.as_u16() / 100) {
@@ -72,7 +71,7 @@ impl Drop for RequestTracker {
             None => "gone",
         };
         let took = self.begun.elapsed();
-        in_progress(&self.prefix).decrement(1.0);
+        self.in_progress.decrement(1.0);
         metrics::histogram!(
             "umbel_http_request_seconds", "prefix" => self.prefix.clone(), "method" => self.method()
         )

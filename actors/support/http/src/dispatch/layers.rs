@@ -1,6 +1,7 @@
 //! The layers around all routes of a server, and around its own errors.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ impl Layers {
             let Some(routed) = request.extensions().get::<Arc<Routed>>().cloned() else {
                 return without_extensions();
             };
-            routed.guard(grace, next.run(request)).await
+            routed.guard(grace, pin!(next.run(request))).await
         });
         self.router = Some(apply(inner).layer(guard));
     }
