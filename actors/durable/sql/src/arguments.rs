@@ -170,6 +170,11 @@ pub(crate) fn of_commit<'a>(commit: &'a Commit, values: Values) -> Vec<Argument>
     ]
 }
 
+/// Returns the kind and the shards for stamps. The driver copies each argument several times, also an unused one.
+pub(crate) fn of_stamps(read: &Read) -> Vec<Argument> {
+    vec![read.kind.into(), Argument::list(&read.stamps)]
+}
+
 /// Returns the kind, the shards for stamps, the keys of states, the keys and ids of receipts, the shards
 /// for mail, the skipped keys, the time, and the bounds of a list of mail and of all bytes.
 pub(crate) fn of_read(read: &Read) -> Vec<Argument> {

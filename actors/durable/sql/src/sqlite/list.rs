@@ -43,7 +43,9 @@ pub(super) async fn lists(
         lists[3].extend(results.try_next().await?.and_then(Either::right).map(Row));
         return Ok(lists);
     }
-    let shards = Route::Direct.statement(shards, arguments::of_read(read));
+    let arguments =
+        if read.mail.is_empty() { arguments::of_stamps(read) } else { arguments::of_read(read) };
+    let shards = Route::Direct.statement(shards, arguments);
     lists[3].extend(connection.fetch_optional(shards).await?.map(Row));
     Ok(lists)
 }
