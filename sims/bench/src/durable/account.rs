@@ -14,15 +14,20 @@ pub(super) struct Account {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Entry {
     reference: String,
-    purpose: String,
+    purpose: Purpose,
     day: u64,
     cents: u64,
 }
 
+/// The reason for an entry, with the number of its document.
+#[derive(Serialize, Deserialize)]
+enum Purpose {
+    Invoice(u64),
+    Refund(u64),
+}
+
 #[umbel::actor(durable)]
 impl Account {
-    const SHARES_STATE: bool = true;
-
     pub fn open(&mut self, entries: u64) {
         self.entries = (1..=entries).map(Entry::new).collect();
     }
@@ -42,9 +47,10 @@ impl Entry {
     /// Creates an entry that differs from the others, because PostgreSQL compresses large values.
     pub(super) fn new(number: u64) -> Self {
         let bits = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let purpose = if number.is_multiple_of(10) { Purpose::Refund } else { Purpose::Invoice };
         Self {
             reference: format!("{:012x}", bits >> 16),
-            purpose: format!("invoice {:08}", bits % 100_000_000),
+            purpose: purpose(bits % 1_000_000),
             day: bits % 365,
             cents: bits % 9973,
         }

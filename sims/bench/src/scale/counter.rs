@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use umbel::durable::{Actors, Durable, Durables, Failure, Turn};
 
 /// The stored state of each counter before its first write. It has 50 bytes.
-pub(super) const STATE: &str = r#"{"count":0,"note":"a counter that was never used"}"#;
+pub(super) const STATE: &str = r#"{"count":0,"note":{"Stored":"not used until now"}}"#;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -16,7 +16,14 @@ pub(super) struct Counter<const KIND: usize>(State);
 #[derive(Default, Serialize, Deserialize)]
 struct State {
     count: u64,
-    note: String,
+    note: Note,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+enum Note {
+    #[default]
+    Missing,
+    Stored(String),
 }
 
 impl<const KIND: usize> Durable for Counter<KIND> {
@@ -26,7 +33,7 @@ impl<const KIND: usize> Durable for Counter<KIND> {
     type Answer = u64;
 
     async fn handle(&mut self, step: u64, _: &mut Turn<Self>) -> Result<u64, Failure> {
-        if self.0.note.is_empty() {
+        if let Note::Missing = self.0.note {
             return Err("the stored state was not found".into());
         }
         self.0.count += step;
