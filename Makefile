@@ -1,5 +1,5 @@
 # `verify` never writes to the sources; `fix` does.
-.PHONY: verify fix test demo book picture sim chaos hosts moves upgrade bench deny
+.PHONY: verify fix test demo book picture sim chaos hosts moves upgrade bench restate deny
 
 CARGO ?= cargo
 export CARGO_INCREMENTAL ?= 1
@@ -55,9 +55,20 @@ hosts:
 upgrade:
 	.ci/long upgrade
 
-# Rewrites the tables of the benchmarks. Needs Linux, PostgreSQL and Erlang. `ARGS=--help` lists the parts.
+RESTATE_VERSION = 1.8.1
+RESTATE_FOLDER = $(TARGET)/bench/restate
+RESTATE_SERVER ?= $(RESTATE_FOLDER)/bin/restate-server
+
+# Rewrites the tables of the benchmarks. Needs Linux, PostgreSQL, Erlang, wrk and `make restate`. `ARGS=--help` lists the parts.
+bench: export RESTATE_SERVER := $(RESTATE_SERVER)
 bench:
 	$(CARGO) run --release --locked --manifest-path sims/bench/Cargo.toml --target-dir $(TARGET)/bench -- $(ARGS)
+
+# Downloads Restate's server for x86-64, and does not run it. It has the Business Source License. Needs npm.
+restate:
+	mkdir -p $(RESTATE_FOLDER)
+	cd $(RESTATE_FOLDER) && archive=$$(npm pack --loglevel error @restatedev/restate-server-linux-x64@$(RESTATE_VERSION)) \
+		&& tar --extract --strip-components 1 --file $$archive && rm $$archive
 
 # Needs cargo-deny. Advisories need a network: `cargo deny check`.
 deny:

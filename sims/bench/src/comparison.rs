@@ -42,16 +42,18 @@ impl<'a> Comparison<'a> {
         eprintln!("{}: {name}", self.title);
         let count = self.contenders.len();
         let mut figures = vec![Vec::new(); count];
-        for round in 0..self.options.rounds {
-            // Each round begins with another contender.
-            for index in (round..round + count).map(|it| it % count) {
-                let failed = || format!("cannot measure `{name}` for {}", self.contenders[index]);
-                figures[index].push(turn(index).await.with_context(failed)?);
-            }
+        for index in self.options.turns(count) {
+            let failed = || format!("cannot measure `{name}` for {}", self.contenders[index]);
+            figures[index].push(turn(index).await.with_context(failed)?);
         }
+        self.add(name, figures);
+        Ok(())
+    }
+
+    /// Adds a row. For each contender, `figures` has those of its rounds.
+    pub(crate) fn add(&mut self, name: &str, figures: Vec<Vec<Figure>>) {
         let medians = figures.into_iter().map(median).collect();
         self.rows.push(Row { name: name.into(), medians });
-        Ok(())
     }
 
     pub(crate) fn table(&self) -> Table {

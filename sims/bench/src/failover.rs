@@ -15,6 +15,7 @@ use umbel::durable::{Durables, SqlStore, StoreLog, Turn};
 use umbel::ownership::Ownership;
 
 use crate::comparison::Comparison;
+use crate::http::Status;
 use crate::options::Options;
 use crate::process::{Process, answer, orders};
 use crate::table::Figure;
@@ -122,6 +123,7 @@ struct Answer {
 #[derive(Default, Serialize, Deserialize)]
 struct Counter {
     count: u64,
+    status: Status,
 }
 
 #[umbel::actor(durable)]
@@ -129,6 +131,7 @@ impl Counter {
     /// Returns the count, and the node that holds the counter.
     pub fn add(&mut self, step: u64, turn: &mut Turn<Self>) -> (u64, String) {
         self.count += step;
+        self.status = Status::Counting { last_step: step };
         (self.count, turn.system().name().into())
     }
 }

@@ -8,6 +8,7 @@ mod comparison;
 mod durable;
 mod erlang;
 mod failover;
+mod http;
 mod load;
 mod local;
 mod options;
@@ -33,6 +34,7 @@ fn main() -> Result<()> {
             println!("{USAGE}");
             Ok(())
         }
+        [CHILD, "http", ref rest @ ..] => http::child(rest),
         [CHILD, "local", contender] => local::child(contender),
         [CHILD, "node", name, ref seeds @ ..] => cluster::node::child(name, seeds),
         [CHILD, "ractor-server"] => cluster::ractor_node::server(),
@@ -72,6 +74,7 @@ async fn measure(options: &Options) -> Result<()> {
             comparisons.iter().map(Comparison::table).collect()
         };
         let measured: Vec<_> = match *part {
+            "http" => tabulate(http::run(options).await?),
             "local" => tabulate(local::run(options).await?),
             "cluster" => tabulate(cluster::run(options).await?),
             "durable" => tabulate(durable::run(options).await?),

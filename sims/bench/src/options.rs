@@ -12,6 +12,7 @@ README.md and docs/reference/benchmarks.md. The part `scale` alone rewrites thos
 docs/operations/sizing.md. Any other run only prints its tables.
 
 parts:
+  http        a whole application over HTTP, beside axum with SQL and Restate
   local       actors in one process, beside kameo, actix, ractor, tokio and Erlang
   cluster     three processes, beside Erlang and ractor_cluster
   durable     durable actors beside plain SQL, on SQLite and PostgreSQL
@@ -24,7 +25,7 @@ options:
   --quick       makes one small round, which only checks the workloads";
 
 /// The parts whose figures are on the page of benchmarks.
-const PAGE: [&str; 4] = ["local", "cluster", "durable", "failover"];
+const PAGE: [&str; 5] = ["http", "local", "cluster", "durable", "failover"];
 
 /// The parts and the size of a run.
 pub(crate) struct Options {
@@ -70,6 +71,12 @@ impl Options {
     /// Returns whether the run measures the row with this name.
     pub(crate) fn selects(&self, row: &str) -> bool {
         row.contains(&self.only)
+    }
+
+    /// Returns the index of the contender for each turn. Each round begins with another contender.
+    pub(crate) fn turns(&self, contenders: usize) -> impl Iterator<Item = usize> {
+        let round = move |first| (first..first + contenders).map(move |it| it % contenders);
+        (0..self.rounds).flat_map(round)
     }
 
     /// Returns the size of a workload in this run.

@@ -7,25 +7,18 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use umbel::database::{Database, sqlx};
 
-use crate::erlang;
 use crate::options::Options;
 use crate::programs::{output, postgres_path};
 use crate::table::{Figure, Table};
+use crate::{erlang, http};
 
 const README: &str = "README.md";
 const BENCHMARKS: &str = "docs/reference/benchmarks.md";
 const SIZING: &str = "docs/operations/sizing.md";
 
 /// The comparisons that the README sums up.
-pub(crate) const SUMMARIZED: [&str; 7] = [
-    "local",
-    "cluster",
-    "ractor_cluster",
-    "sqlite-writes",
-    "sqlite-reads",
-    "postgres-writes",
-    "postgres-reads",
-];
+pub(crate) const SUMMARIZED: [&str; 6] =
+    ["http-sqlite", "http-postgres", "local", "cluster", "sqlite-writes", "postgres-writes"];
 
 /// The pages of the clone around the current directory.
 pub(crate) struct Pages {
@@ -124,7 +117,10 @@ async fn versions_of_peers() -> Result<Vec<String>> {
     let database = Database::open("sqlite::memory:").await?;
     let sqlite = sqlx::query_scalar("SELECT 'SQLite ' || sqlite_version()");
     let mut versions = vec![sqlite.fetch_one(database.pool()).await?, erlang::version()?];
-    for name in ["tokio", "kameo", "actix", "ractor", "ractor_cluster", "sqlx"] {
+    versions.extend(http::versions().await?);
+    for name in
+        ["restate-sdk", "axum", "tokio", "kameo", "actix", "ractor", "ractor_cluster", "sqlx"]
+    {
         let entry = format!("name = \"{name}\"\nversion = \"");
         let (_, rest) = include_str!("../Cargo.lock").split_once(&entry).expect("it is locked");
         versions.push(format!("{name} {}", rest.split('"').next().unwrap_or_default()));

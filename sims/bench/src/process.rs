@@ -70,9 +70,7 @@ impl Process {
 
     /// Returns the resident memory of the process.
     pub(crate) fn resident_bytes(&self) -> Result<f64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let size = status.lines().find_map(|it| it.strip_prefix("VmRSS:")?.strip_suffix("kB"));
-        Ok(size.context("the process has ended")?.trim().parse::<f64>()? * 1024.0)
+        resident_bytes(&self.child)
     }
 }
 
@@ -81,6 +79,13 @@ impl Drop for Process {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Returns the resident memory of a child.
+pub(crate) fn resident_bytes(child: &Child) -> Result<f64> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", child.id()))?;
+    let size = status.lines().find_map(|it| it.strip_prefix("VmRSS:")?.strip_suffix("kB"));
+    Ok(size.context("the process has ended")?.trim().parse::<f64>()? * 1024.0)
 }
 
 /// Returns the orders for this child. The child exits with its input, so it never outlives its parent.
