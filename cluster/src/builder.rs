@@ -437,6 +437,11 @@ impl NodeBuilder {
     }
 }
 
+/// Returns the number of seeds and of sources of seeds.
+pub fn seed_count(node: &NodeBuilder) -> usize {
+    node.seeds.len() + node.sources.len()
+}
+
 /// Shuts the system down if the coordinator fails.
 ///
 /// Without its coordinator, a node has lost the state of its links. Stopping lets the other nodes

@@ -9,11 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::storage::DirStorage;
+use umbel_cluster::__private::seed_count;
 use umbel_cluster::{
     Authority, ClusterName, Identity, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeName,
     Observe,
 };
 use umbel_hosting::{CertificateFiles, HostError};
+use umbel_ownership::__private::{record_sessions, start_alone};
 use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
 
 use self::replica::Replica;
@@ -28,6 +30,9 @@ use crate::settings::{Deployment, Place, Settings, SimulatedDatabase};
 
 /// The folder of a voter's journal, within the folder of its node.
 const VOTER_FOLDER: &str = "voter";
+
+/// The folder in which a development node records its session, within the same folder.
+const SESSION_FOLDER: &str = "session";
 
 impl App {
     /// Returns the node. That of a single production process has no address and no peers.
@@ -141,6 +146,7 @@ impl NodePlan {
             } else {
                 (builder, None)
             };
+        let seeds = seed_count(&builder);
         let started = async {
             let (node, running) = host(builder, files, settings).await.map_err(AppError::start)?;
             if let Some(Replica { name, roots, .. }) = replica {
@@ -148,14 +154,20 @@ impl NodePlan {
                 tracing::info!(target: "umbel", "this replica is the node {name}, at {address}");
                 roots.keep_renewing(node.clone());
             }
-            if let Some(mut slot) = slot {
+            let starts_alone = if let Some(mut slot) = slot {
                 slot.announce(&node.address().unwrap_or_default())?;
+                let neighbours = Neighbours::of(&slot.name, settings);
                 closing.finally(move || drop(slot));
-            }
+                // The folder is the only source of seeds, and only the folder has the node's port.
+                seeds == 1 && settings.cluster.listen.is_none() && neighbours.are_absent()
+            } else {
+                seeds == 0 && node.address().is_none()
+            };
             let folder = settings.folder_of(node.id().name.as_str());
             let process = Process {
                 system: node.system().clone(),
                 node,
+                starts_alone,
                 #[cfg(feature = "database")]
                 members,
                 folder,
@@ -263,7 +275,10 @@ pub(crate) async fn start_ownership(
     if is_alone && !has_log {
         voters.push(process.node.id().name.to_string());
     }
-    let builder = settings.ownership(&process.node);
+    let mut builder = settings.ownership(&process.node);
+    if process.starts_alone {
+        builder = start_alone(builder);
+    }
     if settings.cluster.non_voting {
         return builder.voters(voters).start().await.map_err(AppError::start);
     }
@@ -279,6 +294,12 @@ pub(crate) async fn start_ownership(
             .start()
             .await
             .map_err(AppError::start);
+    }
+    // Without the folder, the node only waits longer after a kill.
+    if settings.deployment == Deployment::Development
+        && let Ok(folder) = DirStorage::open(process.folder.join(SESSION_FOLDER)).await
+    {
+        builder = record_sessions(builder, Arc::new(folder));
     }
     let starting = shared_log(builder).start();
     if !is_alone {

@@ -53,11 +53,14 @@ pub struct OwnershipBuilder {
     voters: Vec<String>,
     storage: Option<Arc<dyn Storage>>,
     log: Option<Box<dyn SharedLog>>,
+    /// The place of `ownership.session` on a node without a `storage`.
+    session_storage: Option<Arc<dyn Storage>>,
     lease: Duration,
     freeze_max: Duration,
     move_within: Option<Duration>,
     start_within: Duration,
     may_form: bool,
+    starts_alone: bool,
     has_long_leave: bool,
     format_max: u8,
     probe: Option<Box<dyn Probe>>,
@@ -89,11 +92,13 @@ impl OwnershipBuilder {
             voters: Vec::new(),
             storage: None,
             log: None,
+            session_storage: None,
             lease,
             freeze_max: Duration::from_secs(300),
             move_within: None,
             start_within,
             may_form: true,
+            starts_alone: false,
             has_long_leave: false,
             format_max: FORMAT_MAX,
             probe: None,
@@ -236,6 +241,7 @@ impl OwnershipBuilder {
                 move_within: move_within.unwrap_or(Duration::from_secs(5)),
                 has_long_leave: self.has_long_leave,
                 is_move_within_set: move_within.is_some(),
+                starts_alone: self.starts_alone,
                 first_voters,
                 log: log.map(|log| Client::new(log, lease, listening_max)),
                 runtime: Handle::current(),
@@ -245,7 +251,7 @@ impl OwnershipBuilder {
                 state: Mutex::default(),
                 probe,
             });
-            let lock = storage.as_ref().and_then(Lock::of);
+            let lock = storage.as_ref().or(self.session_storage.as_ref()).and_then(Lock::of);
             let voter = Box::pin(start_voter(shared.clone(), storage, forms_after));
             let voter = run_on(&shared.node.runtimes().control, voter)
                 .await
@@ -286,6 +292,7 @@ impl OwnershipBuilder {
         // The peers dial a node that they miss at least this often.
         let redial = self.node.address().map(|_| self.node.config().peers.backoff_max);
         match first_voters {
+            _ if self.starts_alone => Listening::exactly(Duration::ZERO),
             0 => Listening::exactly(SEARCH),
             1 => {
                 let min = redial.unwrap_or_default().saturating_add(GREETING);
@@ -320,6 +327,16 @@ impl OwnershipBuilder {
             _ => Ok(voters),
         }
     }
+}
+
+/// States that no running node can link with this one, which then does not listen for an existing group.
+pub fn start_alone(builder: OwnershipBuilder) -> OwnershipBuilder {
+    OwnershipBuilder { starts_alone: true, ..builder }
+}
+
+/// Gives a node with a shared log a storage, whose lock proves that its previous process has ended.
+pub fn record_sessions(builder: OwnershipBuilder, storage: Arc<dyn Storage>) -> OwnershipBuilder {
+    OwnershipBuilder { session_storage: Some(storage), ..builder }
 }
 
 /// Starts the voter of a node that has a disk. Its tasks run on the caller's runtime.

@@ -87,6 +87,7 @@ pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, Vot
 pub mod __private {
     pub use umbel_protocol::NodeId;
 
+    pub use crate::builder::{record_sessions, start_alone};
     pub use crate::declaration::{Declaration, find_singleton, lease_returns, withdraw_entities};
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;

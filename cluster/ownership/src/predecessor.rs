@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use umbel_actors::storage::{OpenMode, Storage, StorageError, StorageFile};
 use umbel_grants::{Command, Grants, Kind, Refusal, Session, SessionId};
+use umbel_protocol::NodeName;
 
 use crate::holding::shared::{Shared, State};
 use crate::probe::Safeguard;
@@ -25,9 +26,7 @@ pub(crate) struct Lock {
 /// Closes the session of the previous holder of the lock, and records those of this node, for ever.
 pub(crate) async fn run(shared: &Shared, lock: Option<&Lock>) {
     let Some(lock) = lock else { return pending().await };
-    let found = async { lock.open().await?.read(0, LINE_BYTES_MAX).await };
-    // After any failure, the session ends with its lease.
-    let found = found.await.unwrap_or_default();
+    let found = lock.read().await;
     let _ = tokio::join!(lock.close_predecessor(shared, &found), lock.record(shared));
 }
 
@@ -40,6 +39,18 @@ impl Lock {
         self.storage
             .open(&FILE.parse().expect("the name of the file is valid"), OpenMode::Create)
             .await
+    }
+
+    /// Returns the content of the file. After any failure it is empty, so the session ends with its lease.
+    pub(crate) async fn read(&self) -> Vec<u8> {
+        let found = async { self.open().await?.read(0, LINE_BYTES_MAX).await };
+        found.await.unwrap_or_default()
+    }
+
+    /// Returns whether the only session under this node's name is the one that was `found` in the file.
+    pub(crate) fn has_only_predecessor(&self, me: &NodeName, table: &Grants, found: &[u8]) -> bool {
+        let namesakes = table.sessions().iter().filter(|(_, it)| it.enrolment.node.name == *me);
+        namesakes.filter_map(|(id, _)| self.line(table, *id)).eq([found])
     }
 
     /// Returns the content of the file for an open session under this lock. It is only ever compared.

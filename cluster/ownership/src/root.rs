@@ -71,12 +71,14 @@ async fn keep(
             () = system.stopped() => {}
             Err(_) = started => {}
         }
+        let own = shared.links.own();
+        own.leads.filter(|_| own.leaves())
     });
     loop {
         let vote = async {
             match (&mut voter, &shared.log) {
                 (Some(voter), _) => voter.run(&shared).await,
-                (None, Some(client)) => shared_log::run(&shared, client).await,
+                (None, Some(client)) => shared_log::run(&shared, client, lock.as_ref()).await,
                 (None, None) => pending().await,
             }
         };
@@ -88,10 +90,13 @@ async fn keep(
                 () = vote => None,
             }
         };
-        let mut refusal = None;
+        let (mut refusal, mut left_as_leader) = (None, None);
         // In random order: a busy part could use up the task's budget before each later one.
         let yields = tokio::select! {
-            () = &mut stopped => false,
+            epoch = &mut stopped => {
+                left_as_leader = epoch;
+                false
+            }
             () = session::run(&shared, inbox) => false,
             () = shared.links.run() => false,
             () = lateness::announce(&shared) => false,
@@ -105,6 +110,9 @@ async fn keep(
             }
             () = rival::outranked(&shared) => true,
         };
+        if let Some(epoch) = left_as_leader {
+            shared_log::vacate(&shared, epoch).await;
+        }
         let forms_after = voter.as_ref().and_then(|it| it.forms_after);
         if let Some(voter) = &voter {
             voter.stop().await;
@@ -130,7 +138,8 @@ async fn keep(
                 refuse(&shared.node, why);
             }
             // Operators see the reason until the node stops.
-            return stopped.await;
+            stopped.await;
+            return;
         }
         if !yields {
             return;

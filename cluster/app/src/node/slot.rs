@@ -87,6 +87,11 @@ impl Neighbours {
         Self { folder: settings.folder(), own: own.clone() }
     }
 
+    /// Returns whether no other node runs. Of two nodes that ask after their announcements, at least one finds the other.
+    pub(super) fn are_absent(&self) -> bool {
+        self.read().is_ok_and(|seeds| seeds.is_empty())
+    }
+
     fn read(&self) -> io::Result<Vec<Endpoint>> {
         let others =
             fs::read_dir(&self.folder)?.flatten().filter(|it| it.file_name() != self.own.as_str());

@@ -19,7 +19,7 @@ pub(crate) const LEASE: Duration = Duration::from_secs(60);
 
 /// The lease for a test that waits for its expiry, or for a part of it.
 ///
-/// Without a leader, a node waits for a third of its lease before it claims a shared log that another has used.
+/// Without a leader, a node waits for a third of its lease before it claims the shared log of a killed leader.
 pub(crate) const SHORT_LEASE: &str = "6s";
 
 /// Returns an isolated application with the settings of [`config`].

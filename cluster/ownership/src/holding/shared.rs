@@ -41,6 +41,8 @@ pub(crate) struct Shared {
     pub(crate) is_move_within_set: bool,
     /// True if the moves may use most of a leave's deadline.
     pub(crate) has_long_leave: bool,
+    /// True if no node that could link with this one was running at its start.
+    pub(crate) starts_alone: bool,
     /// The nodes that form the quorum. Empty on a development node, and with a shared log.
     pub(crate) first_voters: BTreeSet<NodeName>,
     /// The database that takes the place of voters.

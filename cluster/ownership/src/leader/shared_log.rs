@@ -9,6 +9,7 @@ mod expiry;
 mod records;
 mod recovery;
 mod sides;
+mod vacancy;
 mod watch;
 mod writer;
 
@@ -21,11 +22,14 @@ use umbel_grants::__private::Defect;
 pub(crate) use self::comparison::refused;
 pub(crate) use self::expiry::expired;
 use self::records::{Head, Pen};
+pub(crate) use self::vacancy::vacate;
 use self::watch::{Candidate, Watch};
 pub(crate) use self::writer::Writer;
 use crate::holding::shared::Shared;
 use crate::leader::{self, Log};
 use crate::log::shared::LogError;
+use crate::ownership::has_dev_name;
+use crate::predecessor::Lock;
 use crate::probe::Safeguard;
 use crate::table::client::Client;
 use crate::table::roster::Roster;
@@ -33,15 +37,20 @@ use crate::table::roster::Roster;
 /// The longest time between two writes of the leader. The other nodes read as often.
 const HEARTBEAT: Duration = Duration::from_millis(250);
 
+/// The same time in a development cluster, where each write costs SQLite two pages and a sync. It is below every
+/// [`leader_timeout`].
+const DEVELOPMENT_HEARTBEAT: Duration = Duration::from_millis(500);
+
 /// Pause of a node that cannot lead, so that the others get their chance.
 const ABSTENTION: Duration = Duration::from_secs(5);
 
 /// Watches the leader, and leads when it is this node's turn, for ever.
-pub(crate) async fn run(shared: &Shared, client: &Client) {
+pub(crate) async fn run(shared: &Shared, client: &Client, lock: Option<&Lock>) {
+    let last_write = vacancy::last_write_of_predecessor(shared, client, lock).await;
     // A node that leaves gives the lead away once. It keeps the lead if no other node takes it.
     let mut has_resigned = false;
     loop {
-        wait_for_turn(shared, client).await;
+        wait_for_turn(shared, client, last_write).await;
         match lead(shared, client, &mut has_resigned).await {
             Ok(()) | Err(LogError::Fenced) => {}
             Err(LogError::Failed(why) | LogError::Malformed(why)) => {
@@ -57,7 +66,8 @@ fn leader_timeout(shared: &Shared) -> Duration {
     (shared.lease / 3).max(3 * HEARTBEAT)
 }
 
-async fn wait_for_turn(shared: &Shared, client: &Client) {
+/// Returns when this node should claim the log. `last_write` is the stamp of a leader that is known to have ended.
+async fn wait_for_turn(shared: &Shared, client: &Client, last_write: Option<i64>) {
     let (mut watch, mut pause) = (Watch::new(leader_timeout(shared)), Duration::ZERO);
     let mut leaders = shared.links.leader.subscribe();
     let (mut gone_leaders, mut gone) = (shared.links.gone_leader.subscribe(), None);
@@ -66,7 +76,10 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
         let index = shared.index();
         let newest = comparison::newest_peer(shared, client);
         match Head::read(shared, client).await {
-            Ok((stamp, head)) => {
+            Ok((stamp, mut head)) => {
+                if let Some(head) = &mut head {
+                    head.is_vacant |= Some(head.stamp) == last_write;
+                }
                 if watch.has_moved(stamp) {
                     client.works();
                     *client.writer.lock() = head.as_ref().map(|it| it.leader.clone());
@@ -146,10 +159,11 @@ async fn lead(shared: &Shared, client: &Client, has_resigned: &mut bool) -> Resu
         let is_due = shared.links.own().leaves() && has_successor(shared);
         is_due && !std::mem::replace(has_resigned, true)
     };
+    let heartbeat = if has_dev_name(&shared.node) { DEVELOPMENT_HEARTBEAT } else { HEARTBEAT };
     let log = Log::Shared(writer.clone());
     tokio::select! {
         biased;
-        ended = writer.run(pen, jobs, resigns) => ended,
+        ended = writer.run(pen, jobs, heartbeat, resigns) => ended,
         () = leader::run(shared, &log) => Ok(()),
     }
 }

@@ -186,12 +186,17 @@ impl Voter {
 
     /// Returns when this node belongs to a group. Forms one if that is its task.
     async fn form(&self, shared: &Shared) {
+        let mut leadership = self.quorum.leadership();
         let joined = async {
             while self.quorum.voters().is_empty() {
                 if shared.links.own().group.is_some() {
                     return;
                 }
-                sleep(FORM_INTERVAL).await;
+                tokio::select! {
+                    biased;
+                    Ok(()) = leadership.changed() => {}
+                    () = sleep(FORM_INTERVAL) => {}
+                }
             }
             shared.links.update(|status| status.has_log = true);
         };

@@ -1,12 +1,16 @@
 //! A node that starts again after a crash, with or without a proof that its previous process has ended.
 
 use std::fs;
+use std::sync::Arc;
 
 use tokio::time::{Instant, sleep};
 use umbel_actors::storage::{DirStorage, Storage};
+use umbel_cluster::Node;
+use umbel_ownership::__private::start_alone;
+use umbel_ownership::Ownership;
 
 use crate::actors::Scout;
-use crate::cluster::{Cluster, SECOND, until};
+use crate::cluster::{Cluster, Member, SECOND, until};
 
 const FILE: &str = "ownership.session";
 
@@ -56,6 +60,20 @@ async fn a_record_of_another_version_boot_session_or_incarnation_proves_nothing(
             fs::write(cluster.disk("d").join(FILE), fields.join(" ")).unwrap();
         };
         assert!(!is_back_at_once(change).await, "{field}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_is_alone_waits_for_nothing_at_its_first_start_and_after_a_crash() {
+    let cluster = Cluster::new();
+    for _ in 0..2 {
+        let since = Instant::now();
+        let node = Node::builder().transport(cluster.transport("a")).start().await.unwrap();
+        let disk = Arc::new(DirStorage::open(cluster.disk("a")).await.unwrap());
+        let builder = Ownership::builder(&node).voters(["a"]).storage(disk);
+        let owned = start_alone(builder).start().await.unwrap();
+        assert!(since.elapsed() < SECOND / 50, "{:?}", since.elapsed());
+        Member { node, owned }.crash().await;
     }
 }
 

@@ -11,6 +11,7 @@ mod log;
 mod nodes;
 mod outages;
 mod releases;
+mod restarts;
 mod starts;
 mod stores;
 mod switch;

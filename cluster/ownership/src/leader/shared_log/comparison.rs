@@ -271,8 +271,9 @@ pub(super) fn is_pending(shared: &Shared, client: &Client, stamp: Option<i64>) -
     let hears_leader = shared.links.read(|it| it.leaderships().next().is_some());
     let differs = client.difference.lock().is_some();
     let is_confirmed = *client.comparison.borrow() == Comparison::Same;
+    let listens = !shared.starts_alone && client.listens(time);
     shared.links.read(Roster::unchecked).is_some()
-        || (!is_confirmed && (hears_leader || differs || client.listens(time)))
+        || (!is_confirmed && (hears_leader || differs || listens))
 }
 
 /// Returns the peer with the newest table and its index, while this node starts with an unchecked log.

@@ -156,6 +156,11 @@ impl<'a> Pen<'a> {
         Ok((Self { shared, client, head, room_bytes: BYTES_MAX.saturating_sub(used) }, table))
     }
 
+    /// Continues from a head that this node has written. The pen may only [`touch`](Self::touch) the log.
+    pub(super) fn resume(shared: &'a Shared, client: &'a Client, head: Head) -> Self {
+        Self { shared, client, head, room_bytes: 0 }
+    }
+
     /// Adds commands to the log. `snapshot` encodes the table before them. Without commands, the write only
     /// proves the leadership.
     pub(super) async fn append(

@@ -8,8 +8,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use umbel_grants::SessionId;
 
+use super::LogError;
 use super::records::Pen;
-use super::{HEARTBEAT, LogError};
 use crate::log::quorum::{COMMAND_BYTES_MAX, Table, Undecided};
 use crate::table::replicated::Replicated;
 
@@ -67,16 +67,17 @@ impl Writer {
         self.written_at.lock().elapsed() < self.leader_timeout
     }
 
-    /// Writes until the log is fenced, or until `resigns` returns true.
+    /// Writes at least once in each `heartbeat`, until the log is fenced, or until `resigns` returns true.
     pub(super) async fn run(
         &self,
         mut pen: Pen<'_>,
         mut jobs: mpsc::Receiver<Job>,
+        heartbeat: Duration,
         mut resigns: impl FnMut() -> bool,
     ) -> Result<(), LogError> {
         let mut batch = Vec::new();
         while !resigns() {
-            let _ = timeout(HEARTBEAT, jobs.recv_many(&mut batch, JOBS_MAX)).await;
+            let _ = timeout(heartbeat, jobs.recv_many(&mut batch, JOBS_MAX)).await;
             let commands: Vec<_> = batch.iter().filter_map(Job::command).collect();
             pen.append(&commands, || self.read(Table::snapshot)).await?;
             *self.written_at.lock() = Instant::now();
