@@ -115,6 +115,19 @@ impl Tree {
         }
     }
 
+    /// Returns the entries of a table in the order of the file, so that the first error there is reported.
+    fn entries(&self) -> Option<Vec<&(Self, Self)>> {
+        match &self.value {
+            Value::Table(table) => {
+                let mut entries: Vec<_> = table.values().collect();
+                entries.sort_by(|(one, _), (other, _)| one.place.cmp(&other.place));
+                Some(entries)
+            }
+            Value::Null => Some(Vec::new()),
+            _ => None,
+        }
+    }
+
     /// Passes a value to a visitor. `None` means that the value has another type.
     fn visit<'de, V: Visitor<'de>, T>(
         &'de self,
@@ -282,17 +295,7 @@ impl<'de> Deserializer<'de> for &'de Tree {
 
     /// An empty value in YAML is also an empty table.
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
-        let entries = match &self.value {
-            Value::Table(table) => {
-                let mut entries: Vec<_> = table.values().collect();
-                // Report the first error in the file, not the first one in alphabetical order.
-                entries.sort_by(|(one, _), (other, _)| one.place.cmp(&other.place));
-                Some(entries)
-            }
-            Value::Null => Some(Vec::new()),
-            _ => None,
-        };
-        self.visit(visitor, entries, |visitor, entries| {
+        self.visit(visitor, self.entries(), |visitor, entries| {
             visitor.visit_map(Entries { rest: entries.into_iter(), value: None })
         })
     }
