@@ -105,6 +105,7 @@ pub mod __private {
     pub use crate::lifecycle::hooks::own_all_timers;
     pub use crate::lifecycle::origin::Origin;
     pub use crate::runtime::clock::{FAR_OFF, after};
+    pub use crate::runtime::erased::Erased;
     pub use crate::runtime::log_throttle::LogThrottle;
     pub use crate::runtime::time_slice::TimeSlice;
     pub use crate::system::next_ending_signal;

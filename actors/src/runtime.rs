@@ -1,6 +1,7 @@
 //! Tasks, time and locks on top of tokio. Nothing here knows actors.
 
 pub(crate) mod clock;
+pub(crate) mod erased;
 pub(crate) mod log_throttle;
 pub(crate) mod sync;
 pub(crate) mod task;

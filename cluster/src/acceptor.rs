@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
 use tokio_util::task::AbortOnDropHandle;
+use umbel_actors::__private::task;
 use umbel_actors::{Address, TellError};
 use umbel_protocol::{Hello, Lane, Refusal};
 
@@ -98,7 +99,7 @@ impl Drop for Accepted<'_> {
         {
             // These tasks are few: the next hellos wait behind them for the same mailbox.
             let coordinator = self.coordinator.clone();
-            runtime.spawn(async move { drop(coordinator.tell(notice).await) });
+            task::spawn_on(&runtime, Box::pin(async move { drop(coordinator.tell(notice).await) }));
         }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use thiserror::Error;
+use umbel_actors::__private::task;
 use umbel_actors::ractor::SpawnErr;
 use umbel_actors::{Address, SHUTDOWN_PER_ACTOR, SpawnError, SpawnOptions, System};
 use umbel_derive::DebugAsDisplay;
@@ -403,17 +404,20 @@ impl NodeBuilder {
             let acceptor = listener.map(|listener| {
                 let accepting = acceptor::run(listener, context.clone(), coordinator.clone());
                 let system = system.clone();
-                let task = control.spawn(async move {
-                    tokio::select! {
-                        biased;
-                        () = system.stopped() => {}
-                        () = accepting => {}
-                    }
-                });
+                let task = task::spawn_on(
+                    &control,
+                    Box::pin(async move {
+                        tokio::select! {
+                            biased;
+                            () = system.stopped() => {}
+                            () = accepting => {}
+                        }
+                    }),
+                );
                 task.abort_handle()
             });
             stop_with_coordinator(&coordinator, &system);
-            tokio::spawn(warn_before_expiry(transport.clone(), system.clone()));
+            task::spawn(Box::pin(warn_before_expiry(transport.clone(), system.clone())));
             watchdog::start(
                 context.clone(),
                 coordinator.clone(),
@@ -448,13 +452,13 @@ pub fn seed_count(node: &NodeBuilder) -> usize {
 /// notice the failure and a process supervisor restart the process.
 fn stop_with_coordinator(coordinator: &Address<Coordinate>, system: &System) {
     let (end, system) = (coordinator.watch(), system.clone());
-    tokio::spawn(async move {
+    task::spawn(Box::pin(async move {
         let exit = end.await;
         if !exit.is_normal() {
             tracing::error!(target: "umbel", %exit, "the node's coordinator failed: shutting down");
             system.shutdown(SHUTDOWN_PER_ACTOR).await;
         }
-    });
+    }));
 }
 
 fn endpoint(

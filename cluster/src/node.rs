@@ -8,9 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
+use umbel_actors::__private::Erased;
 use umbel_actors::__private::stages::Stage;
+use umbel_actors::__private::task;
 use umbel_actors::{
     Address, AskError, RactorActor, ShutdownReport, SpawnError, SpawnOptions, System,
 };
@@ -52,7 +55,7 @@ use crate::transport::Transport;
 /// ```
 #[derive(Clone)]
 pub struct Node {
-    inner: Arc<Inner>,
+    inner: Arc<Erased<Inner>>,
 }
 
 struct Inner {
@@ -81,7 +84,7 @@ impl Node {
         coordinator: Address<Coordinate>,
         acceptor: Option<AbortHandle>,
     ) -> Self {
-        Self { inner: Arc::new(Inner { context, transport, coordinator, acceptor }) }
+        Self { inner: Arc::new(Box::new(Inner { context, transport, coordinator, acceptor })) }
     }
 
     pub(crate) fn context(&self) -> &Arc<NodeContext> {
@@ -334,7 +337,7 @@ impl Node {
         }
         // The end of a module may cancel the caller, and the leave must go on then.
         let node = self.clone();
-        let leave = tokio::spawn(async move { node.leave_and_wait(deadline).await });
+        let leave = task::spawn(Box::pin(async move { node.leave_and_wait(deadline).await }));
         let mut report = ShutdownReport::default();
         if can_wait {
             match leave.await {
@@ -386,42 +389,44 @@ impl Node {
         losses.collect()
     }
 
-    async fn leave_and_wait(&self, deadline: Duration) -> ShutdownReport {
-        let ending = self.system().begin_end(deadline);
-        let deadline = if ending.has_work() { ending.finish_work().await } else { deadline };
-        let begun = Instant::now();
-        let left = || deadline.saturating_sub(begun.elapsed());
-        let mut losses = None;
-        if let Some(owner) = self.context().owner() {
-            let account = owner.account();
-            owner.hand_over(deadline).await;
-            losses = Some((account, owner.unmoved()));
-        }
-        if let Some(acceptor) = &self.inner.acceptor {
-            acceptor.abort();
-        }
-        self.context().withdraw();
-        let unanswered = self.finish_asks(left()).await;
-        let farewell = (left() / 2).max(farewell::CLOSE_TIMEOUT * 2).min(left());
-        let unsent = self.say_goodbye(farewell).await;
-        let undelivered = self.context().backlogs.finish(left() / 2).await;
-        if let Some(observer) = self.observer() {
-            observer.remove_socket();
-        }
-        let mut report = self.system().shutdown(left()).await;
-        if let Some(owner) = self.context().owner() {
-            let _ = tokio::time::timeout(left(), owner.ended()).await;
-        }
-        report.failed.extend(unanswered);
-        report.failed.extend(unsent);
-        report.failed.extend(undelivered);
-        if let Some((account, unmoved)) = losses {
-            report.failed.extend(unmoved);
-            account(&mut report);
-        }
-        ending.finish(&mut report).await;
-        self.inner.transport.simulation().inspect(|machine| machine.left(&report));
-        report
+    fn leave_and_wait(&self, deadline: Duration) -> BoxFuture<'_, ShutdownReport> {
+        Box::pin(async move {
+            let ending = self.system().begin_end(deadline);
+            let deadline = if ending.has_work() { ending.finish_work().await } else { deadline };
+            let begun = Instant::now();
+            let left = || deadline.saturating_sub(begun.elapsed());
+            let mut losses = None;
+            if let Some(owner) = self.context().owner() {
+                let account = owner.account();
+                owner.hand_over(deadline).await;
+                losses = Some((account, owner.unmoved()));
+            }
+            if let Some(acceptor) = &self.inner.acceptor {
+                acceptor.abort();
+            }
+            self.context().withdraw();
+            let unanswered = self.finish_asks(left()).await;
+            let farewell = (left() / 2).max(farewell::CLOSE_TIMEOUT * 2).min(left());
+            let unsent = self.say_goodbye(farewell).await;
+            let undelivered = self.context().backlogs.finish(left() / 2).await;
+            if let Some(observer) = self.observer() {
+                observer.remove_socket();
+            }
+            let mut report = self.system().shutdown(left()).await;
+            if let Some(owner) = self.context().owner() {
+                let _ = tokio::time::timeout(left(), owner.ended()).await;
+            }
+            report.failed.extend(unanswered);
+            report.failed.extend(unsent);
+            report.failed.extend(undelivered);
+            if let Some((account, unmoved)) = losses {
+                report.failed.extend(unmoved);
+                account(&mut report);
+            }
+            ending.finish(&mut report).await;
+            self.inner.transport.simulation().inspect(|machine| machine.left(&report));
+            report
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use umbel_actors::__private::inspect::TopicReading;
+use umbel_actors::__private::task;
 use umbel_actors::Address;
 use umbel_observe::__private::{Lateness, NodeFacts, ObservedNode, Peering};
 use umbel_observe::{Observe, Observer};
@@ -114,7 +115,7 @@ impl ObservedNode for Observed {
     fn leave(&self, after: Duration) {
         let _entered = self.application().enter();
         let node = self.node.clone();
-        tokio::spawn(async move {
+        task::spawn(Box::pin(async move {
             if !after.is_zero() {
                 tokio::time::sleep(after).await;
             }
@@ -125,7 +126,7 @@ impl ObservedNode for Observed {
                 .map_or(LEAVE_WITHIN, |it| LEAVE_WITHIN.max(*it));
             node.leave(node.system().announce_end(umbel_actors::Signal::Terminate, within).await)
                 .await
-        });
+        }));
     }
 
     fn application(&self) -> &Handle {

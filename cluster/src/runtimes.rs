@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
+use umbel_actors::__private::task;
 use umbel_actors::System;
 
 pub use self::thread::RuntimeThread;
@@ -61,12 +62,12 @@ impl Threads {
     /// Keeps the threads until the system and their last tasks have stopped, or until the current runtime is dropped.
     pub(crate) fn end_with(self, system: System) {
         if !self.0.is_empty() {
-            tokio::spawn(async move {
+            task::spawn(Box::pin(async move {
                 system.stopped().await;
                 for thread in self.0.into_iter().rev() {
                     thread.until_unused().await;
                 }
-            });
+            }));
         }
     }
 }
@@ -77,7 +78,7 @@ pub async fn run_on<T: Send + 'static>(runtime: &Handle, work: BoxFuture<'static
     if Handle::try_current().is_ok_and(|current| current.id() == runtime.id()) {
         return Some(work.await);
     }
-    match AbortOnDropHandle::new(runtime.spawn(work.in_current_span())).await {
+    match AbortOnDropHandle::new(task::spawn_on(&runtime, Box::pin(work.in_current_span()))).await {
         Err(why) if why.is_panic() => resume_unwind(why.into_panic()),
         outcome => outcome.ok(),
     }

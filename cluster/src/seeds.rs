@@ -6,6 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use umbel_actors::__private::task;
 use umbel_actors::{Address, Backoff, System};
 use umbel_protocol::Endpoint;
 
@@ -142,8 +143,8 @@ pub(crate) fn follow(
             tokio::time::sleep(wait).await;
         }
     });
-    tokio::spawn(async move {
+    task::spawn(Box::pin(async move {
         system.stopped().await;
         drop(asking);
-    });
+    }));
 }

@@ -6,12 +6,13 @@
 
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
+use umbel_actors::__private::task;
 
 /// Spawns a task on the current runtime.
 pub(crate) fn spawn_owned(
     work: impl Future<Output = ()> + Send + 'static,
 ) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(tokio::spawn(work))
+    AbortOnDropHandle::new(task::spawn(Box::pin(work)))
 }
 
 /// Spawns a task on `runtime`.
@@ -19,5 +20,5 @@ pub(crate) fn spawn_owned_on(
     runtime: &Handle,
     work: impl Future<Output = ()> + Send + 'static,
 ) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(runtime.spawn(work))
+    AbortOnDropHandle::new(task::spawn_on(runtime, Box::pin(work)))
 }

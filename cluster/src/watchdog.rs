@@ -13,6 +13,7 @@ use metrics::gauge;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use umbel_actors::__private::task;
 use umbel_actors::Address;
 use umbel_observe::__private::Lateness;
 
@@ -49,16 +50,19 @@ pub(crate) fn start(
     if control.id() == context.runtimes.application.id() {
         return;
     }
-    control.spawn(async move {
-        tokio::select! {
-            biased;
-            () = context.system.stopped() => {}
-            () = measure(&context, Lag::new(hung_after), Blocking::new(blocking_max)) => {}
-            () = context.publish_stalls() => {}
-            () = end_links(&context, &coordinator) => {}
-        }
-        context.lateness.send_replace(None).inspect(|last| export(last, 0.0));
-    });
+    task::spawn_on(
+        &control,
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = context.system.stopped() => {}
+                () = measure(&context, Lag::new(hung_after), Blocking::new(blocking_max)) => {}
+                () = context.publish_stalls() => {}
+                () = end_links(&context, &coordinator) => {}
+            }
+            context.lateness.send_replace(None).inspect(|last| export(last, 0.0));
+        }),
+    );
 }
 
 async fn measure(context: &NodeContext, mut lag: Lag, mut blocking: Blocking) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout_at};
 use umbel_actors::__private::after;
+use umbel_actors::__private::task;
 use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 
@@ -55,14 +56,14 @@ impl Actor for Host {
         }
         // The context cancels its own tasks before `stopped`, which still needs the worker.
         let (alive, ended) = tokio::sync::oneshot::channel::<()>();
-        let task = tokio::spawn(async move {
+        let task = task::spawn(Box::pin(async move {
             let _alive = alive;
             tokio::select! {
                 biased;
                 never = work(parts.clone()) => never,
                 never = sweep(&parts) => never,
             }
-        });
+        }));
         self.task = Some(tokio_util::task::AbortOnDropHandle::new(task));
         context.pipe_to_self(ended, |_| Crashed);
         Ok(())

@@ -12,6 +12,7 @@ use std::time::Duration;
 use metrics::gauge;
 use tokio::time::{Instant, timeout};
 use umbel_actors::__private::inspect::durable::Reading;
+use umbel_actors::__private::task;
 use umbel_actors::System;
 
 use self::misplaced::Misplaced;
@@ -37,7 +38,7 @@ type Gauges = BTreeMap<(&'static str, Vec<(&'static str, String)>), f64>;
 pub(crate) fn start(shared: &Arc<Shared>) {
     let weak = Arc::downgrade(shared);
     shared.system.publish_view("durable", weak.clone());
-    tokio::spawn(run(shared.system.clone(), shared.health.clone(), weak));
+    task::spawn(Box::pin(run(shared.system.clone(), shared.health.clone(), weak)));
 }
 
 /// Surveys the store until the system has stopped, or until nothing else uses the store.

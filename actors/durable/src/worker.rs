@@ -17,6 +17,7 @@ use tokio::task::{AbortHandle, JoinSet, yield_now};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::TimeSlice;
+use umbel_actors::__private::task;
 
 use self::calls::{Calls, in_time, publish};
 use self::control::Waiters;
@@ -128,7 +129,9 @@ impl Parts {
 
     fn publish(&self, options: &Options) -> AbortOnDropHandle<()> {
         let (shared, kind, keep) = (self.shared.clone(), self.kind, millis(options.keep_answers));
-        AbortOnDropHandle::new(tokio::spawn(async move { publish(&shared, kind, keep).await }))
+        AbortOnDropHandle::new(task::spawn(Box::pin(
+            async move { publish(&shared, kind, keep).await },
+        )))
     }
 }
 

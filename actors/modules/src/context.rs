@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
+use umbel_actors::__private::Erased;
 use umbel_actors::System;
 use umbel_config::__private::read_exactly;
 use umbel_derive::DebugAsDisplay;
@@ -24,7 +25,7 @@ use crate::resources::Resources;
 /// configuration. Cheap to clone.
 #[derive(Clone)]
 pub struct ModuleContext {
-    resources: Arc<Resources>,
+    resources: Arc<Erased<Resources>>,
     module: Arc<str>,
     requires: Arc<[String]>,
     #[cfg_attr(
@@ -90,7 +91,7 @@ impl ModuleContext {
         let (module, requires) = (module.into(), requires.into());
         let (settings, phases) = (resources.settings.latest(), Phases::new());
         Self {
-            resources,
+            resources: Arc::new(resources),
             module,
             requires,
             needs_database,

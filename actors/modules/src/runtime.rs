@@ -42,6 +42,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use umbel_actors::__private::Erased;
+use umbel_actors::__private::task::spawn;
 use umbel_actors::{Subscription, SupervisorRef, System};
 use umbel_services::ServiceManager;
 
@@ -69,10 +71,14 @@ use crate::view::{Ended, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState
 /// [`Runtime::shutdown`] to stop it.
 #[derive(Clone)]
 pub struct Runtime {
-    shared: Arc<Shared>,
+    shared: Arc<Erased<Arc<Shared>>>,
 }
 
 impl Runtime {
+    fn new(shared: Arc<Shared>) -> Self {
+        Self { shared: Arc::new(Box::new(shared)) }
+    }
+
     /// Returns the runtime's name.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -307,7 +313,7 @@ impl Runtime {
     pub async fn shutdown(&self, within: Duration) -> bool {
         let shared = self.shared.clone();
         let deadline = shared.begin_shutdown_within(within);
-        let work = tokio::spawn(async move {
+        let work = spawn(Box::pin(async move {
             let work = shared.shut_down(deadline);
             let system = shared.resources.system.clone();
             // `shut_down` stops the runtime's own system at its end, so do not wait for that here.
@@ -322,7 +328,7 @@ impl Runtime {
                 has_finished = work => has_finished,
                 () = system_stopped => false,
             }
-        });
+        }));
         work.await.unwrap_or(false)
     }
 

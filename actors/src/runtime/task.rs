@@ -1,7 +1,7 @@
-//! The start of tasks from generic code.
+//! The start of tasks without new machine code for each.
 //!
 //! tokio compiles its task again for each type of future, which is about 3,000 lines of LLVM. These
-//! functions are not generic, so each actor type of a program only pays for a box.
+//! functions are compiled once for each type of result, so a new future only pays for a box.
 
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -12,12 +12,12 @@ use tokio::task::JoinHandle;
 /// # Panics
 /// Panics outside a tokio runtime.
 #[inline(never)]
-pub fn spawn(work: BoxFuture<'static, ()>) -> JoinHandle<()> {
+pub fn spawn<T: Send + 'static>(work: BoxFuture<'static, T>) -> JoinHandle<T> {
     tokio::spawn(work)
 }
 
 /// Runs `work` on `runtime`.
 #[inline(never)]
-pub fn spawn_on(runtime: &Handle, work: BoxFuture<'static, ()>) -> JoinHandle<()> {
+pub fn spawn_on<T: Send + 'static>(runtime: &Handle, work: BoxFuture<'static, T>) -> JoinHandle<T> {
     runtime.spawn(work)
 }

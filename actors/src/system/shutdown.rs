@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::{join, maybe_done};
 use ractor::ActorCell;
 use tokio::sync::oneshot;
@@ -22,6 +23,7 @@ use crate::address::slot::{AnySlot, Place, SlotHead, while_draining};
 use crate::lifecycle::hooks;
 use crate::lifecycle::{Grace, Phase, Request};
 use crate::runtime::clock::after;
+use crate::runtime::task;
 
 /// The least time that an actor without a supervisor has to stop during a shutdown, from the last message
 /// that it has taken: OTP's default for a worker.
@@ -100,13 +102,13 @@ impl System {
         if !ending.has_work() {
             self.begin_stopping(deadline);
         } else if self.is_called_by_staged() {
-            tokio::spawn(self.clone().stop_all(ending, deadline, None));
+            task::spawn(self.clone().stop_all(ending, deadline, None));
             return ShutdownReport::default();
         }
         let (turn, its_turn) = oneshot::channel();
         let top = hooks::with(|current| current.slot.head().top());
         let caller = self.calling_actor().zip(top).map(|(cell, top)| Caller { top, cell, turn });
-        let work = tokio::spawn(self.clone().stop_all(ending, deadline, caller));
+        let work = task::spawn(self.clone().stop_all(ending, deadline, caller));
         tokio::select! {
             biased;
             report = work => report.unwrap_or_default(),
@@ -155,45 +157,47 @@ impl System {
         self.inner.stopping.store(true, Ordering::Release);
     }
 
-    async fn stop_all(
+    fn stop_all(
         self,
         ending: Ending,
         deadline: Duration,
         caller: Option<Caller>,
-    ) -> ShutdownReport {
-        let deadline = if ending.has_work() { ending.finish_work().await } else { deadline };
-        self.begin_stopping(deadline);
-        let (drains_end, end) = (after(time_to_drain(deadline)), after(deadline));
-        let hurry = async {
-            sleep_until(drains_end).await;
-            self.end_drains();
-            std::future::pending().await
-        };
-        let mut report = tokio::select! {
-            biased;
-            report = hurry => report,
-            report = self.stop_in_turns(drains_end, end, caller) => report,
-        };
-        self.root().stop(None);
-        let _ = self.root().wait(None).await;
-        let left: Vec<_> = self.running().slots().cloned().collect();
-        let _ = timeout(KILL_TAKES, async {
-            for actor in left {
-                actor.until_vacant().await;
+    ) -> BoxFuture<'static, ShutdownReport> {
+        Box::pin(async move {
+            let deadline = if ending.has_work() { ending.finish_work().await } else { deadline };
+            self.begin_stopping(deadline);
+            let (drains_end, end) = (after(time_to_drain(deadline)), after(deadline));
+            let hurry = async {
+                sleep_until(drains_end).await;
+                self.end_drains();
+                std::future::pending().await
+            };
+            let mut report = tokio::select! {
+                biased;
+                report = hurry => report,
+                report = self.stop_in_turns(drains_end, end, caller) => report,
+            };
+            self.root().stop(None);
+            let _ = self.root().wait(None).await;
+            let left: Vec<_> = self.running().slots().cloned().collect();
+            let _ = timeout(KILL_TAKES, async {
+                for actor in left {
+                    actor.until_vacant().await;
+                }
+            })
+            .await;
+            self.inner.losses.lock().add_to(&mut report);
+            ending.finish(&mut report).await;
+            if !report.is_clean() {
+                let report = report.summary();
+                let first_message = self.inner.losses.lock().first_message.clone();
+                tracing::warn!(target: "umbel", system = self.name(), %report, first_message, "the shutdown lost work");
             }
+            self.inner.topics.close();
+            self.inner.rooms.stop();
+            self.inner.stopped.send_replace(true);
+            report
         })
-        .await;
-        self.inner.losses.lock().add_to(&mut report);
-        ending.finish(&mut report).await;
-        if !report.is_clean() {
-            let report = report.summary();
-            let first_message = self.inner.losses.lock().first_message.clone();
-            tracing::warn!(target: "umbel", system = self.name(), %report, first_message, "the shutdown lost work");
-        }
-        self.inner.topics.close();
-        self.inner.rooms.stop();
-        self.inner.stopped.send_replace(true);
-        report
     }
 
     /// Makes all actors that drain, now or later, stop after their current message.

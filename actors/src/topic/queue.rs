@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{LossCount, Overflow};
 use crate::mailbox::envelope::Charge;
+use crate::runtime::task;
 
 /// Maximum time that a subscriber with [`Overflow::Wait`] may read nothing while it holds credit of
 /// a link. It is shorter than [`ASK_DEADLINE`](crate::ASK_DEADLINE), so that asks over the same
@@ -245,7 +246,7 @@ impl<T: Send + 'static> Queue<T> {
         // Without a runtime there is no link whose credit could be held.
         let Ok(runtime) = Handle::try_current() else { return };
         state.is_watched = true;
-        runtime.spawn(Self::end_if_stalled(Arc::downgrade(self), state.read));
+        task::spawn_on(&runtime, Box::pin(Self::end_if_stalled(Arc::downgrade(self), state.read)));
     }
 
     async fn end_if_stalled(queue: Weak<Self>, mut read: u64) {

@@ -12,6 +12,7 @@ use std::sync::{Arc, Weak};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use umbel_actors::__private::task;
 use umbel_agents::__private::Plan;
 use umbel_agents::{AgentError, AgentRef, Agents, AgentsBuilder};
 #[cfg(feature = "cluster-agents")]
@@ -243,7 +244,7 @@ impl Part for Definition {
                 running.control.expect_end_of_sandboxes();
             }
             // A task of its own, so that a cancelled wait leaves no seats without agents.
-            tokio::spawn(async move { running.stop(until).await })
+            task::spawn(Box::pin(async move { running.stop(until).await }))
                 .await
                 .unwrap_or_else(|why| vec![why.to_string()])
         })

@@ -3,7 +3,6 @@
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Deref;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -12,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use umbel_actors::__private::Erased;
 use umbel_actors::{ShutdownReport, System};
 use umbel_modules::{Events, Failure, ModuleContext, Runtime};
 use umbel_services::ServiceManager;
@@ -37,11 +37,7 @@ use crate::settings::{Deployment, Settings};
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct App(pub(crate) Arc<ErasedInner>);
-
-/// A trait object states `Send` and `Sync`. With a plain `Inner`, the compiler proves both again for each future that has
-/// an `App`, through all types of the node and the database. That doubles the build time of an application.
-pub(crate) type ErasedInner = dyn Deref<Target = Inner> + Send + Sync;
+pub struct App(pub(crate) Arc<Erased<Inner>>);
 
 pub(crate) struct Inner {
     pub(crate) settings: Arc<Settings>,
@@ -65,7 +61,7 @@ impl App {
     /// # Errors
     /// Returns an error if the module runs on a plain [`Runtime`].
     pub fn of(module: &ModuleContext) -> Result<Self, Failure> {
-        let inner = module.extension::<Weak<ErasedInner>>().and_then(|it| it.upgrade());
+        let inner = module.extension::<Weak<Erased<Inner>>>().and_then(|it| it.upgrade());
         inner.map(Self).ok_or_else(|| {
             Failure::new(format!(
                 "module '{}' needs a running application: start it by `App::builder`",

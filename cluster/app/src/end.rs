@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use umbel_actors::__private::simulation::is_simulated;
+use umbel_actors::__private::task;
 use umbel_modules::__private::failure_advice;
 use umbel_modules::Ended;
 
@@ -24,7 +25,9 @@ pub(crate) async fn watch(app: App, running: Running, closing: Arc<Closing>) {
         if !app.system().is_ending() {
             runtime_end = Some(ended);
             let app = app.clone();
-            tokio::spawn(async move { app.0.process.end(app.0.settings.shutdown_within()).await });
+            task::spawn(Box::pin(async move {
+                app.0.process.end(app.0.settings.shutdown_within()).await
+            }));
         }
         pending().await
     };

@@ -14,6 +14,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::__private::stages::{Deadline, Stage, Staged};
+use umbel_actors::__private::task;
 use umbel_actors::System;
 use umbel_database::sqlx::AnyConnection;
 use umbel_durable::{self as durable, Durable, Page, StoreError};
@@ -186,11 +187,11 @@ impl Owned {
         let (reader, handle) = (self.reader.clone(), self.handle.clone());
         let following = follow(self.name.clone(), self.follower(), reader, handle, stopped);
         let failure = self.failure.clone();
-        let task = tokio::spawn(async move {
+        let task = task::spawn(Box::pin(async move {
             if let Err(why) = following.await {
                 failure.send_replace(Some(Failure::new(why.to_string())));
             }
-        });
+        }));
         let abort = task.abort_handle();
         Task { running: Some(running), ended: task.map(drop).boxed().shared(), abort }
     }

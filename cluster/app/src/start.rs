@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
+use umbel_actors::__private::Erased;
+use umbel_actors::__private::task;
 use umbel_modules::{Plan, Runtime, RuntimeBuilder, RuntimeOptions};
 
-use crate::app::{App, ErasedInner, Inner};
+use crate::app::{App, Inner};
 use crate::builder::{AppBuilder, RuntimeChange};
 use crate::closing::Closing;
 use crate::end;
@@ -45,10 +47,10 @@ impl AppBuilder {
         Box::pin(async move {
             let (mut caller, started) = oneshot::channel();
             let closing = Arc::new(Closing::default());
-            tokio::spawn(async move {
+            task::spawn(Box::pin(async move {
                 match start(self, &closing, caller.closed()).await {
                     Ok((app, running)) => {
-                        tokio::spawn(end::watch(app.clone(), running, closing));
+                        task::spawn(Box::pin(end::watch(app.clone(), running, closing)));
                         if let Err(Ok(app)) = caller.send(Ok(app)) {
                             app.shutdown(app.0.settings.shutdown_within()).await;
                         }
@@ -58,7 +60,7 @@ impl AppBuilder {
                         let _ = caller.send(Err(why));
                     }
                 }
-            });
+            }));
             started.await.unwrap_or_else(|_| Err(AppError::start("the start has panicked")))
         })
     }
@@ -195,7 +197,7 @@ pub(crate) async fn assemble(
 }
 
 /// A guard that drops the states, also if no end runs. A state may hold the application, which would then never be freed.
-struct StatesGuard(Arc<ErasedInner>);
+struct StatesGuard(Arc<Erased<Inner>>);
 
 impl Drop for StatesGuard {
     fn drop(&mut self) {

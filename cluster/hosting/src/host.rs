@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio_util::task::AbortOnDropHandle;
+use umbel_actors::__private::task;
 use umbel_actors::ShutdownReport;
 use umbel_cluster::{Node, NodeBuilder};
 
@@ -168,7 +169,7 @@ impl HostBuilder {
             node.system().usual_deadline().get_or_init(|| process.leave_within);
             let server = Arc::new(Server::default());
             node.system().add_staged(Arc::<Server>::downgrade(&server));
-            let task = tokio::spawn(run_process(process, renewal, server.clone()));
+            let task = task::spawn(Box::pin(run_process(process, renewal, server.clone())));
             Ok(Host { node, probes, server, task: AbortOnDropHandle::new(task) })
         })
     }

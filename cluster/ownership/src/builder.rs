@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
+use umbel_actors::__private::task;
 use umbel_actors::storage::Storage;
 use umbel_cluster::__private::run_on;
 use umbel_cluster::{ExtendError, Node};
@@ -257,7 +258,8 @@ impl OwnershipBuilder {
                 .await
                 .ok_or(StartError::Stopping)??;
             let (started, outcome) = oneshot::channel();
-            let mut root = tokio::spawn(root::run(shared.clone(), handle, voter, lock, outcome));
+            let mut root =
+                task::spawn(Box::pin(root::run(shared.clone(), handle, voter, lock, outcome)));
             let refusal = || shared.log.as_ref().and_then(Client::refusal);
             let has_lease = tokio::select! {
                 biased;

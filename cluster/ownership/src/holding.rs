@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::Lease;
+use umbel_actors::__private::task;
 use umbel_grants::{Command, Ending, Enrolment, Grants, Key, Move, Name, Row, SessionId};
 use umbel_protocol::NodeId;
 
@@ -251,7 +252,7 @@ impl Holding {
     pub(crate) fn linger(&self, work: BoxFuture<'static, ()>) {
         let lease = self.lease.clone();
         let work = async move { lease.run(work).await.unwrap_or_default() };
-        let task = AbortOnDropHandle::new(tokio::spawn(work));
+        let task = AbortOnDropHandle::new(task::spawn(Box::pin(work)));
         let mut state = self.shared.state.lock();
         if let Some(holdings) = state.holdings.as_mut().filter(|it| it.session == self.session) {
             holdings.linger(self.key.clone(), task);

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
+use umbel_actors::__private::task;
 use umbel_cluster::PacketError;
 use umbel_grants::__private::set_verdicts;
 use umbel_grants::{Command, Grants, Leases, Plan, Refusal, SessionId, Verdict};
@@ -217,7 +218,7 @@ impl Leader<'_> {
     /// Sends a node all updates of the table after an index, for as long as the path is linked.
     fn feed(&self, to: Path, mut after: u64) -> AbortOnDropHandle<()> {
         let (links, log, group) = (self.links.clone(), self.log.clone(), self.leader_epoch.group);
-        AbortOnDropHandle::new(tokio::spawn(async move {
+        AbortOnDropHandle::new(task::spawn(Box::pin(async move {
             let mut applied = log.read(|table| table.applied.subscribe());
             loop {
                 let updates;
@@ -239,7 +240,7 @@ impl Leader<'_> {
                     }
                 }
             }
-        }))
+        })))
     }
 
     fn hears_node_without_session(&self, table: &Grants) -> bool {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use umbel_actors::__private::task;
 use umbel_actors::ShutdownReport;
 use umbel_grants::__private::OfferChange;
 use umbel_grants::{Command, Grants, Key, Kind, Row, SessionId};
@@ -176,7 +177,7 @@ fn release_runner(shared: &Shared, state: &mut State, kind: &Kind) {
     if is_kept && state.table.format() > 1 && !is_used(state, kind) {
         let withdrawn = state.runners.withdrawn.insert(kind.clone(), Withdrawn { runner: None });
         // This runs the user's code, which must hold neither the lock nor the control thread.
-        shared.runtime.spawn(async move { drop(withdrawn) });
+        task::spawn_on(&shared.runtime, Box::pin(async move { drop(withdrawn) }));
     }
 }
 

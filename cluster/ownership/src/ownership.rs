@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
+use umbel_actors::__private::Erased;
 use umbel_actors::{Address, RemoteMessage};
 use umbel_cluster::Node;
 use umbel_grants::{
@@ -34,12 +35,12 @@ use crate::{offers, signature};
 /// the lease plus 6 s.
 #[derive(Clone)]
 pub struct Ownership {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<Erased<Arc<Shared>>>,
 }
 
 impl Ownership {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+        Self { shared: Arc::new(Box::new(shared)) }
     }
 
     /// Returns the address of an actor that runs on exactly one of the nodes that make this call.
@@ -215,7 +216,7 @@ impl Ownership {
         name: &str,
     ) -> Result<Option<AnyEntities<M, K>>, OwnershipError> {
         let found = self.find_shards(name, &signature::of::<K, M>()).await?;
-        Ok(found.map(|(name, ..)| AnyEntities::new(self.shared.clone(), name)))
+        Ok(found.map(|(name, ..)| AnyEntities::new(Arc::<Shared>::clone(&self.shared), name)))
     }
 
     /// Returns the name and the number of shards of entities, and an index at which they existed.

@@ -4,6 +4,7 @@ mod shape;
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use umbel_actors::Message;
@@ -26,34 +27,36 @@ pub(crate) fn of<K: DeserializeOwned, M: Message>() -> Signature {
 impl Shared {
     /// Offers a kind in a session, unless another node has it with other types or another database.
     /// Returns the index of the offer.
-    pub(crate) async fn offer(
-        &self,
+    pub(crate) fn offer<'a>(
+        &'a self,
         session: SessionId,
-        kind: &Kind,
-        own: &Signature,
-    ) -> Result<u64, NotOffered> {
-        let is_revocable = self.database(kind).is_some_and(|it| it.marks.is_revocable());
-        let own = &Offer { signature: own.clone(), is_revocable };
-        loop {
-            let format = self.format();
-            let offered = self.offer_in(format, session, kind, own).await;
-            let is_repeated = match &offered {
-                // If the session goes on, the cause is a raise, or a rival that the next attempt finds.
-                Err(NotOffered::Refused(Refusal::Outdated)) => {
-                    self.refresh().await?;
-                    self.state.lock().session() == Some(session)
+        kind: &'a Kind,
+        own: &'a Signature,
+    ) -> BoxFuture<'a, Result<u64, NotOffered>> {
+        Box::pin(async move {
+            let is_revocable = self.database(kind).is_some_and(|it| it.marks.is_revocable());
+            let own = &Offer { signature: own.clone(), is_revocable };
+            loop {
+                let format = self.format();
+                let offered = self.offer_in(format, session, kind, own).await;
+                let is_repeated = match &offered {
+                    // If the session goes on, the cause is a raise, or a rival that the next attempt finds.
+                    Err(NotOffered::Refused(Refusal::Outdated)) => {
+                        self.refresh().await?;
+                        self.state.lock().session() == Some(session)
+                    }
+                    // Labels take the room of kinds.
+                    Err(NotOffered::Refused(Refusal::Full)) if format == 1 => {
+                        self.refresh().await?;
+                        format::raise_if_new(self).await
+                    }
+                    _ => false,
+                };
+                if !is_repeated {
+                    return offered;
                 }
-                // Labels take the room of kinds.
-                Err(NotOffered::Refused(Refusal::Full)) if format == 1 => {
-                    self.refresh().await?;
-                    format::raise_if_new(self).await
-                }
-                _ => false,
-            };
-            if !is_repeated {
-                return offered;
             }
-        }
+        })
     }
 
     /// Makes one attempt, with the commands of a format.

@@ -17,6 +17,7 @@ use rustls::crypto::tls13::expand;
 use rustls::pki_types::{PrivatePkcs8KeyDer, UnixTime};
 use thiserror::Error;
 use tokio::time::sleep;
+use umbel_actors::__private::task;
 use umbel_derive::DebugAsDisplay;
 use umbel_protocol::{ClusterName, NodeName};
 
@@ -116,7 +117,7 @@ impl SecretRoots {
     /// Gives the node new credentials whenever its clock has moved by a day in either direction, until the node stops.
     pub fn keep_renewing(self, node: Node) {
         let mut issued_at = node.system().clock().now();
-        tokio::spawn(async move {
+        task::spawn(Box::pin(async move {
             loop {
                 tokio::select! {
                     biased;
@@ -132,7 +133,7 @@ impl SecretRoots {
                     Err(why) => tracing::warn!(target: "umbel", %why, "certificate not renewed"),
                 }
             }
-        });
+        }));
     }
 
     async fn renew(&self, node: &Node, now: Duration) -> Result<(), CertsError> {

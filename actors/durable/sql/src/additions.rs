@@ -15,6 +15,7 @@ use futures_util::future::select;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
+use umbel_actors::__private::task;
 use umbel_actors::Backoff;
 use umbel_database::{Database, DatabaseKind, OperationError};
 use umbel_durable::StoreError;
@@ -94,9 +95,9 @@ impl Additions {
         let mut task = self.indexing.lock();
         if self.has_queues() && task.as_ref().is_none_or(JoinHandle::is_finished) {
             let database = self.database.clone();
-            *task = Some(tokio::spawn(async move {
+            *task = Some(task::spawn(Box::pin(async move {
                 select(pin!(database.pool().close_event()), pin!(index_events(&database))).await;
-            }));
+            })));
         }
     }
 
@@ -105,10 +106,10 @@ impl Additions {
         let mut task = self.task.lock();
         if task.as_ref().is_none_or(JoinHandle::is_finished) {
             let (database, usable) = (self.database.clone(), self.usable.clone());
-            *task = Some(tokio::spawn(async move {
+            *task = Some(task::spawn(Box::pin(async move {
                 select(pin!(database.pool().close_event()), pin!(complete(&database, &usable)))
                     .await;
-            }));
+            })));
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use umbel_actors::Traces;
 use umbel_durable::__private::{FeedProbe, Queues};
 use umbel_durable::store::{
@@ -61,23 +62,25 @@ const WAITING_BY_KEY: Sql =
     Sql::Query("SELECT * FROM umbel_waiting_1($1, $2, $3, $4)", statements::WAITING_BY_KEY);
 
 impl SqlStore {
-    pub(crate) async fn call(
+    pub(crate) fn call(
         &self,
         sql: Sql,
         arguments: Vec<Argument>,
-    ) -> Result<Vec<Row>, StoreError> {
-        let pools = self.pools();
-        let rows = match (self.postgres(), sql) {
-            (Some(postgres), Sql::Query(sql, _)) => {
-                postgres.call(pools, Access::Read, sql, arguments).await
-            }
-            (Some(postgres), Sql::Change(sql, _)) => {
-                postgres.call(pools, Access::Write, sql, arguments).await
-            }
-            (None, Sql::Query(_, sql)) => sqlite::query(pools.readers(), sql, arguments).await,
-            (None, Sql::Change(_, sql)) => sqlite::change(self.target(), sql, arguments).await,
-        };
-        rows.map_err(|why| self.failure(why))
+    ) -> BoxFuture<'_, Result<Vec<Row>, StoreError>> {
+        Box::pin(async move {
+            let pools = self.pools();
+            let rows = match (self.postgres(), sql) {
+                (Some(postgres), Sql::Query(sql, _)) => {
+                    postgres.call(pools, Access::Read, sql, arguments).await
+                }
+                (Some(postgres), Sql::Change(sql, _)) => {
+                    postgres.call(pools, Access::Write, sql, arguments).await
+                }
+                (None, Sql::Query(_, sql)) => sqlite::query(pools.readers(), sql, arguments).await,
+                (None, Sql::Change(_, sql)) => sqlite::change(self.target(), sql, arguments).await,
+            };
+            rows.map_err(|why| self.failure(why))
+        })
     }
 
     fn write<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {

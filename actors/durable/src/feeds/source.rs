@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use umbel_actors::__private::feeds::stopped;
+use umbel_actors::__private::task;
 use umbel_actors::live::FeedError;
 use umbel_actors::{Backoff, System};
 
@@ -123,13 +124,16 @@ impl Source {
             }
         };
         let system = self.system.clone();
-        let task = self.runtime.spawn(async move {
-            tokio::select! {
-                biased;
-                () = system.stopped() => Some(Err(stopped())),
-                page = read => page,
-            }
-        });
+        let task = task::spawn_on(
+            &self.runtime,
+            Box::pin(async move {
+                tokio::select! {
+                    biased;
+                    () = system.stopped() => Some(Err(stopped())),
+                    page = read => page,
+                }
+            }),
+        );
         task.await.unwrap_or_else(|why| Some(Err(FeedError::Interrupted(why.to_string()))))
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::time::Instant;
+use umbel_actors::__private::task;
 
 use super::standby::Standby;
 use super::{Kind, Kinds, Running, SAME_NAME, Slot};
@@ -113,7 +114,7 @@ impl OwnedKind {
             return Vec::new();
         };
         let this = self.clone();
-        let stopping = tokio::spawn(async move {
+        let stopping = task::spawn(Box::pin(async move {
             running.stop_standby().await;
             let losses = this.release(until).await;
             running.tree.stop().await;
@@ -121,7 +122,7 @@ impl OwnedKind {
             this.inbox.unload();
             drop(slot);
             losses
-        });
+        }));
         stopping.await.unwrap_or_else(|why| vec![format!("durable/{} ({why})", self.kind.name)])
     }
 

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::after;
+use umbel_actors::__private::task;
 use umbel_actors::SupervisorRef;
 
 use crate::options::Failover;
@@ -36,13 +37,13 @@ impl Standby {
         tree: SupervisorRef,
     ) -> Self {
         let (down, changes) = watch::channel(None);
-        let task = tokio::spawn(async move {
+        let task = task::spawn(Box::pin(async move {
             tokio::select! {
                 biased;
                 _ = tree.ended() => {}
                 _ = follow(&shared, kind, failover, changes) => {}
             }
-        });
+        }));
         Self { down, task: AbortOnDropHandle::new(task) }
     }
 

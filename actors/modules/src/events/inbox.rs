@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Waker, ready};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::coop::consume_budget;
+use umbel_actors::__private::task;
 
 use super::EventSource;
 use super::reader::{Reader, Traced};
@@ -144,7 +145,7 @@ impl Inbox {
         state.making_room = Some(Waker::noop().clone());
         drop(state);
         let inbox = self.clone();
-        tokio::spawn(async move {
+        task::spawn(Box::pin(async move {
             let mut dropped = 0_u64;
             while let Some(has_dropped) = poll_fn(|cx| inbox.poll_unattended(cx)).await {
                 dropped += u64::from(has_dropped);
@@ -153,7 +154,7 @@ impl Inbox {
                 }
                 consume_budget().await;
             }
-        });
+        }));
     }
 
     /// Takes one event from the source. Returns whether it replaced one, or `None` at the end.

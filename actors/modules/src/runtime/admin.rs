@@ -39,7 +39,7 @@ impl Admin {
     fn runtime(&self) -> Result<Runtime, Problem> {
         let stopped =
             || Problem::new(StatusCode::SERVICE_UNAVAILABLE).detail("the runtime has stopped");
-        Ok(Runtime { shared: self.0.upgrade().ok_or_else(stopped)? })
+        Ok(Runtime::new(self.0.upgrade().ok_or_else(stopped)?))
     }
 
     fn view(&self, module: &str) -> Result<Json<ModuleView>, Problem> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::MutexGuard;
+use umbel_actors::__private::task;
 
 use super::shared::Shared;
 
@@ -28,13 +29,13 @@ impl Shared {
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let shared = self.clone();
-        let work = tokio::spawn(async move {
+        let work = task::spawn(Box::pin(async move {
             tokio::select! {
                 done = work => Some(done),
                 // Everything that the change works on has stopped.
                 () = shared.resources.system.stopped() => None,
             }
-        });
+        }));
         match work.await {
             Ok(done) => done,
             Err(why) => match why.try_into_panic() {

@@ -31,7 +31,7 @@ impl View for Shared {
     }
 
     fn reload(self: Arc<Self>, name: &str) -> Option<BoxFuture<'static, Result<(), String>>> {
-        let runtime = Runtime { shared: self };
+        let runtime = Runtime::new(self);
         let module = runtime.modules().into_iter().find(|module| module.name == name)?;
         Some(Box::pin(
             async move { runtime.reload(&module.name).await.map_err(|why| why.to_string()) },

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep_until, timeout};
 use umbel_actors::__private::after;
 use umbel_actors::ractor::ActorCell;
@@ -44,104 +45,113 @@ impl Shared {
     }
 
     /// Loads a module, after all modules that are already loaded.
-    pub(super) async fn load(self: &Arc<Self>, new_module: SharedModule) -> Result<(), LoadError> {
-        let module = new_module.name().to_owned();
-        if self.table.find(&module).is_some() {
-            return Err(LoadError::Loaded { module });
-        }
-        self.check(&new_module)?;
-        #[cfg(feature = "database")]
-        self.migrate(&new_module).await?;
-        let generation = self.next_generation(&module);
-        let instance = self.prepare(new_module, generation, None)?;
-        #[cfg(feature = "http")]
-        let routes = self.http.prepare(&instance)?;
-        #[cfg(feature = "http")]
-        if let Some(routes) = &routes {
-            self.serve_by_default(&module).await?;
-            if instance.context.is_optional() {
-                self.http.reserve(&module, routes);
+    pub(super) fn load(
+        self: &Arc<Self>,
+        new_module: SharedModule,
+    ) -> BoxFuture<'_, Result<(), LoadError>> {
+        Box::pin(async move {
+            let module = new_module.name().to_owned();
+            if self.table.find(&module).is_some() {
+                return Err(LoadError::Loaded { module });
             }
-        }
-        let loaded = Loaded::new(module.clone(), instance);
-        let instance = loaded.current();
-        // The first modules begin their stored work together, when all services can be found.
-        let is_late = self.is_started.load(Ordering::Acquire);
-        let outcome = async {
-            let mut backoff = self.resources.options.module_backoff;
-            if instance.context.is_optional() {
-                backoff = endless(backoff);
-            }
-            let child = loaded.module_supervisor().backoff(backoff);
-            self.start(&self.supervisor, child, &instance).await?;
-            self.publish_services(&instance).await?;
-            if is_late {
-                instance.check_parts().await?;
-            }
+            self.check(&new_module)?;
+            #[cfg(feature = "database")]
+            self.migrate(&new_module).await?;
+            let generation = self.next_generation(&module);
+            let instance = self.prepare(new_module, generation, None)?;
             #[cfg(feature = "http")]
-            self.http.mount(&module, &loaded.mount, routes)?;
-            // The runtime may have stopped in the meantime, together with everything that it had
-            // started.
-            match self.ended.borrow().is_some() {
-                true => Err(LoadError::Stopped),
-                false => Ok(()),
+            let routes = self.http.prepare(&instance)?;
+            #[cfg(feature = "http")]
+            if let Some(routes) = &routes {
+                self.serve_by_default(&module).await?;
+                if instance.context.is_optional() {
+                    self.http.reserve(&module, routes);
+                }
             }
-        };
-        if let Err(why) = outcome.await {
-            self.unmount(&loaded);
-            instance.withdraw().await;
-            remove_child(&self.supervisor, module).await;
-            instance.stop_parts(None, self.parts_deadline()).await;
-            return Err(if self.is_ending() { LoadError::Stopped } else { why });
-        }
-        instance.take_events();
-        self.table.push(&loaded);
-        if is_late {
-            instance.serve().await;
-        }
-        self.publish_change(&module, generation, Change::Loaded);
-        Ok(())
+            let loaded = Loaded::new(module.clone(), instance);
+            let instance = loaded.current();
+            // The first modules begin their stored work together, when all services can be found.
+            let is_late = self.is_started.load(Ordering::Acquire);
+            let outcome = async {
+                let mut backoff = self.resources.options.module_backoff;
+                if instance.context.is_optional() {
+                    backoff = endless(backoff);
+                }
+                let child = loaded.module_supervisor().backoff(backoff);
+                self.start(&self.supervisor, child, &instance).await?;
+                self.publish_services(&instance).await?;
+                if is_late {
+                    instance.check_parts().await?;
+                }
+                #[cfg(feature = "http")]
+                self.http.mount(&module, &loaded.mount, routes)?;
+                // The runtime may have stopped in the meantime, together with everything that it had
+                // started.
+                match self.ended.borrow().is_some() {
+                    true => Err(LoadError::Stopped),
+                    false => Ok(()),
+                }
+            };
+            if let Err(why) = outcome.await {
+                self.unmount(&loaded);
+                instance.withdraw().await;
+                remove_child(&self.supervisor, module).await;
+                instance.stop_parts(None, self.parts_deadline()).await;
+                return Err(if self.is_ending() { LoadError::Stopped } else { why });
+            }
+            instance.take_events();
+            self.table.push(&loaded);
+            if is_late {
+                instance.serve().await;
+            }
+            self.publish_change(&module, generation, Change::Loaded);
+            Ok(())
+        })
     }
 
     /// Stops a loaded module that no other loaded module requires. Its work is cut off at `until`.
-    pub(super) async fn stop_module(&self, module: &str, until: Instant) {
-        let Some(loaded) = self.table.find(module) else { return };
-        let instance = loaded.current();
-        instance.context.phases().begin(Phase::Retiring);
-        let requests = self.unmount(&loaded);
-        let now = Instant::now();
-        instance.finish_background(None, now + until.saturating_duration_since(now) / 10 * 9).await;
-        // Requests may call the services and publish events, so both go on for up to half of the
-        // time. A longer request is still not cut off before `until`.
-        let now = Instant::now();
-        requests.finish(now + until.saturating_duration_since(now) / 2).await;
-        // Finish the events before withdrawing the services, because the handlers may call them.
-        // Events get three quarters of the rest.
-        let now = Instant::now();
-        let has_handled =
-            instance.finish_events(now + 3 * until.saturating_duration_since(now) / 4).await;
-        instance.withdraw().await;
-        let (has_finished, others) =
-            tokio::join!(instance.finish(requests, until), loaded.retiring.finish(until));
-        let has_finished = has_handled && has_finished && others;
-        instance.context.phases().begin(Phase::CutOff);
-        self.log_unfinished_work(&instance, has_finished);
-        instance.availability.is_unloaded.send_replace(true);
-        let mut removal =
-            pin!(remove_instance(&self.supervisor, module.to_owned(), &instance.context));
-        if has_finished || self.stopping.borrow().is_none() {
-            removal.await;
-        } else {
-            // A service waits for its calls, which would leave no time for the parts and the next modules.
-            let left = self.parts_deadline().saturating_duration_since(Instant::now());
-            if timeout(left / 3, &mut removal).await.is_err() {
-                instance.kill_busy_services().await;
+    pub(super) fn stop_module<'a>(&'a self, module: &'a str, until: Instant) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(loaded) = self.table.find(module) else { return };
+            let instance = loaded.current();
+            instance.context.phases().begin(Phase::Retiring);
+            let requests = self.unmount(&loaded);
+            let now = Instant::now();
+            instance
+                .finish_background(None, now + until.saturating_duration_since(now) / 10 * 9)
+                .await;
+            // Requests may call the services and publish events, so both go on for up to half of the
+            // time. A longer request is still not cut off before `until`.
+            let now = Instant::now();
+            requests.finish(now + until.saturating_duration_since(now) / 2).await;
+            // Finish the events before withdrawing the services, because the handlers may call them.
+            // Events get three quarters of the rest.
+            let now = Instant::now();
+            let has_handled =
+                instance.finish_events(now + 3 * until.saturating_duration_since(now) / 4).await;
+            instance.withdraw().await;
+            let (has_finished, others) =
+                tokio::join!(instance.finish(requests, until), loaded.retiring.finish(until));
+            let has_finished = has_handled && has_finished && others;
+            instance.context.phases().begin(Phase::CutOff);
+            self.log_unfinished_work(&instance, has_finished);
+            instance.availability.is_unloaded.send_replace(true);
+            let mut removal =
+                pin!(remove_instance(&self.supervisor, module.to_owned(), &instance.context));
+            if has_finished || self.stopping.borrow().is_none() {
                 removal.await;
+            } else {
+                // A service waits for its calls, which would leave no time for the parts and the next modules.
+                let left = self.parts_deadline().saturating_duration_since(Instant::now());
+                if timeout(left / 3, &mut removal).await.is_err() {
+                    instance.kill_busy_services().await;
+                    removal.await;
+                }
             }
-        }
-        instance.stop_parts(None, self.parts_deadline()).await;
-        self.table.remove(module);
-        self.publish_change(module, instance.context.generation(), Change::Unloaded);
+            instance.stop_parts(None, self.parts_deadline()).await;
+            self.table.remove(module);
+            self.publish_change(module, instance.context.generation(), Change::Unloaded);
+        })
     }
 
     /// Returns the time by which a part must have stopped that begins to stop now.
@@ -179,100 +189,106 @@ impl Shared {
     }
 
     /// Replaces the serving instance of a module with a new one.
-    pub(super) async fn replace(
-        self: &Arc<Self>,
-        module: &str,
+    pub(super) fn replace<'a>(
+        self: &'a Arc<Self>,
+        module: &'a str,
         new_module: SharedModule,
-    ) -> Result<(), ReplaceError> {
-        let named = module.to_owned();
-        let loaded = self.table.find(module);
-        let loaded = loaded.ok_or_else(|| ReplaceError::NotLoaded { module: named.clone() })?;
-        if new_module.name() != module {
-            let becomes = new_module.name().to_owned();
-            return Err(ReplaceError::Name { module: named, becomes });
-        }
-        self.check(&new_module)?;
-        self.table.check_order(module, &new_module)?;
-        tokio::select! {
-            () = loaded.retiring.wait_for_room() => {}
-            () = self.stopping() => return Err(LoadError::Stopped.into()),
-        }
-        let starts = loaded.starts();
-        let module_supervisor = self.supervisor.supervisor(module).await;
-        let restarting = || ReplaceError::Restarting { module: named.clone() };
-        let module_supervisor = module_supervisor.ok().flatten().ok_or_else(restarting)?;
-        let generation = self.next_generation(module);
-        let rolled_back = |why: ReplaceError| {
-            self.publish_change(module, generation, Change::RolledBack { why: why.to_string() });
-            why
-        };
-        #[cfg(feature = "database")]
-        self.migrate(&new_module).await.map_err(|why| rolled_back(why.into()))?;
-        let old = loaded.current();
-        let new = self.prepare(new_module, generation, Some(&old));
-        let new = Arc::new(new.map_err(|why| rolled_back(why.into()))?);
-        #[cfg(feature = "http")]
-        let routes = self.http.prepare(&new).map_err(|why| rolled_back(why.into()))?;
-        #[cfg(feature = "http")]
-        if routes.is_some() {
-            self.serve_by_default(module).await.map_err(|why| rolled_back(why.into()))?;
-        }
-        let outcome = async {
-            let cell = self.start(&module_supervisor, new.child(), &new).await?;
-            let healthy = tokio::select! {
-                healthy = new.until_healthy(self.resources.options.healthy) => healthy,
-                // It has failed more often than its restart limit allows.
-                _ = cell.wait(None) => Err(Failure::new("it has failed too often")),
-                () = self.stopping() => return Err(LoadError::Stopped.into()),
-            };
-            healthy.map_err(|why| ReplaceError::Unhealthy { module: named.clone(), why })?;
+    ) -> BoxFuture<'a, Result<(), ReplaceError>> {
+        Box::pin(async move {
+            let named = module.to_owned();
+            let loaded = self.table.find(module);
+            let loaded = loaded.ok_or_else(|| ReplaceError::NotLoaded { module: named.clone() })?;
+            if new_module.name() != module {
+                let becomes = new_module.name().to_owned();
+                return Err(ReplaceError::Name { module: named, becomes });
+            }
+            self.check(&new_module)?;
+            self.table.check_order(module, &new_module)?;
             tokio::select! {
-                known = self.publish_services(&new) => known?,
-                _ = cell.wait(None) => {
-                    return Err(LoadError::Overtaken { module: named.clone() }.into());
+                () = loaded.retiring.wait_for_room() => {}
+                () = self.stopping() => return Err(LoadError::Stopped.into()),
+            }
+            let starts = loaded.starts();
+            let module_supervisor = self.supervisor.supervisor(module).await;
+            let restarting = || ReplaceError::Restarting { module: named.clone() };
+            let module_supervisor = module_supervisor.ok().flatten().ok_or_else(restarting)?;
+            let generation = self.next_generation(module);
+            let rolled_back = |why: ReplaceError| {
+                self.publish_change(
+                    module,
+                    generation,
+                    Change::RolledBack { why: why.to_string() },
+                );
+                why
+            };
+            #[cfg(feature = "database")]
+            self.migrate(&new_module).await.map_err(|why| rolled_back(why.into()))?;
+            let old = loaded.current();
+            let new = self.prepare(new_module, generation, Some(&old));
+            let new = Arc::new(new.map_err(|why| rolled_back(why.into()))?);
+            #[cfg(feature = "http")]
+            let routes = self.http.prepare(&new).map_err(|why| rolled_back(why.into()))?;
+            #[cfg(feature = "http")]
+            if routes.is_some() {
+                self.serve_by_default(module).await.map_err(|why| rolled_back(why.into()))?;
+            }
+            let outcome = async {
+                let cell = self.start(&module_supervisor, new.child(), &new).await?;
+                let healthy = tokio::select! {
+                    healthy = new.until_healthy(self.resources.options.healthy) => healthy,
+                    // It has failed more often than its restart limit allows.
+                    _ = cell.wait(None) => Err(Failure::new("it has failed too often")),
+                    () = self.stopping() => return Err(LoadError::Stopped.into()),
+                };
+                healthy.map_err(|why| ReplaceError::Unhealthy { module: named.clone(), why })?;
+                tokio::select! {
+                    known = self.publish_services(&new) => known?,
+                    _ = cell.wait(None) => {
+                        return Err(LoadError::Overtaken { module: named.clone() }.into());
+                    }
                 }
+                new.check_parts().await?;
+                #[cfg(not(feature = "http"))]
+                let requests = PendingRequests::default();
+                #[cfg(feature = "http")]
+                let before = self.http.mounted(&loaded.mount);
+                #[cfg(feature = "http")]
+                let requests = self.http.mount(module, &loaded.mount, routes)?;
+                if loaded.switch(starts, &new, cell) {
+                    self.table.publish_offers(&loaded);
+                    return Ok(requests);
+                }
+                #[cfg(feature = "http")]
+                self.http.mount(module, &loaded.mount, before)?;
+                Err(restarting())
+            };
+            let requests = match outcome.await {
+                Ok(requests) => requests,
+                Err(why) => {
+                    new.withdraw().await;
+                    remove_child(&module_supervisor, new.child_name()).await;
+                    new.stop_parts(Some(&old), self.parts_deadline()).await;
+                    // If the runtime is stopping, that is the reason, whatever the error was.
+                    let why = if self.is_ending() { LoadError::Stopped.into() } else { why };
+                    return Err(rolled_back(why));
+                }
+            };
+            old.finish_events_dropped_by(&new);
+            // Withdraw the old instance before the new one takes events, so that each event is taken by
+            // only one of them.
+            old.withdraw().await;
+            new.take_events();
+            new.serve().await;
+            // Not in the background, since the next change may register these parts again.
+            tokio::select! {
+                biased;
+                () = old.hand_parts_to(&new, self.parts_deadline()) => {}
+                () = self.stopping() => {}
             }
-            new.check_parts().await?;
-            #[cfg(not(feature = "http"))]
-            let requests = PendingRequests::default();
-            #[cfg(feature = "http")]
-            let before = self.http.mounted(&loaded.mount);
-            #[cfg(feature = "http")]
-            let requests = self.http.mount(module, &loaded.mount, routes)?;
-            if loaded.switch(starts, &new, cell) {
-                self.table.publish_offers(&loaded);
-                return Ok(requests);
-            }
-            #[cfg(feature = "http")]
-            self.http.mount(module, &loaded.mount, before)?;
-            Err(restarting())
-        };
-        let requests = match outcome.await {
-            Ok(requests) => requests,
-            Err(why) => {
-                new.withdraw().await;
-                remove_child(&module_supervisor, new.child_name()).await;
-                new.stop_parts(Some(&old), self.parts_deadline()).await;
-                // If the runtime is stopping, that is the reason, whatever the error was.
-                let why = if self.is_ending() { LoadError::Stopped.into() } else { why };
-                return Err(rolled_back(why));
-            }
-        };
-        old.finish_events_dropped_by(&new);
-        // Withdraw the old instance before the new one takes events, so that each event is taken by
-        // only one of them.
-        old.withdraw().await;
-        new.take_events();
-        new.serve().await;
-        // Not in the background, since the next change may register these parts again.
-        tokio::select! {
-            biased;
-            () = old.hand_parts_to(&new, self.parts_deadline()) => {}
-            () = self.stopping() => {}
-        }
-        self.publish_change(module, generation, Change::Replaced);
-        self.retire(&loaded, module_supervisor, old, requests).await;
-        Ok(())
+            self.publish_change(module, generation, Change::Replaced);
+            self.retire(&loaded, module_supervisor, old, requests).await;
+            Ok(())
+        })
     }
 
     /// Lets a replaced instance finish its work in a background task, while other changes of the

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
+use umbel_actors::__private::task;
 
 /// Maximum number of a module's old instances that finish their work at the same time. A further
 /// replacement waits for the oldest one.
@@ -29,7 +30,7 @@ impl Retiring {
 
     /// Spawns the task in which an instance finishes its work.
     pub(super) async fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        self.0.lock().await.push_back(tokio::spawn(work));
+        self.0.lock().await.push_back(task::spawn(Box::pin(work)));
     }
 
     /// Waits until all instances have finished, and cuts off those that have not by `until`.

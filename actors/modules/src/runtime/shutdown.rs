@@ -7,6 +7,7 @@ use futures_util::future::{BoxFuture, join, join_all};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::__private::after;
 use umbel_actors::__private::stages::{Deadline, Stage, Staged};
+use umbel_actors::__private::task;
 
 use super::shared::Shared;
 use super::task::Task;
@@ -72,31 +73,35 @@ impl Shared {
     }
 
     /// Runs the stages for the runtime alone. Returns `false` if something had to be cut off.
-    pub(super) async fn shut_down(self: &Arc<Self>, deadline: Deadline) -> bool {
-        let system = &self.resources.system;
-        self.run_stage(Stage::Requests).await;
-        // Jobs may need the modules' services.
-        let jobs = system.staged(Stage::StoredWork);
-        let late_jobs = system.run_stage(Stage::StoredWork, deadline).await;
-        self.run_stage(Stage::Work).await;
-        self.run_stage(Stage::Hooks).await;
-        let mut is_clean = late_jobs.is_empty() && self.resources.losses.all().is_empty();
-        if self.owns_system {
-            is_clean &= system.shutdown(deadline.left().max(FINAL_STOP_WITHIN)).await.is_clean();
-        } else if jobs.is_empty() {
-            self.close(FINAL_STOP_WITHIN).await;
-        } else {
-            #[cfg(feature = "http")]
-            self.http.stop_admin(FINAL_STOP_WITHIN).await;
-            // Durable actors may use the runtime's database, so it stays open until the system ends.
-            let system = system.clone();
-            tokio::spawn(async move {
-                if timeout(RESUME_AFTER, system.stopped()).await.is_err() && !system.is_ending() {
-                    jobs.iter().for_each(|jobs| jobs.resume());
-                }
-            });
-        }
-        is_clean
+    pub(super) fn shut_down(self: &Arc<Self>, deadline: Deadline) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let system = &self.resources.system;
+            self.run_stage(Stage::Requests).await;
+            // Jobs may need the modules' services.
+            let jobs = system.staged(Stage::StoredWork);
+            let late_jobs = system.run_stage(Stage::StoredWork, deadline).await;
+            self.run_stage(Stage::Work).await;
+            self.run_stage(Stage::Hooks).await;
+            let mut is_clean = late_jobs.is_empty() && self.resources.losses.all().is_empty();
+            if self.owns_system {
+                is_clean &=
+                    system.shutdown(deadline.left().max(FINAL_STOP_WITHIN)).await.is_clean();
+            } else if jobs.is_empty() {
+                self.close(FINAL_STOP_WITHIN).await;
+            } else {
+                #[cfg(feature = "http")]
+                self.http.stop_admin(FINAL_STOP_WITHIN).await;
+                // Durable actors may use the runtime's database, so it stays open until the system ends.
+                let system = system.clone();
+                task::spawn(Box::pin(async move {
+                    if timeout(RESUME_AFTER, system.stopped()).await.is_err() && !system.is_ending()
+                    {
+                        jobs.iter().for_each(|jobs| jobs.resume());
+                    }
+                }));
+            }
+            is_clean
+        })
     }
 
     /// Runs a stage that [`Self::begin_shutdown`] has given a deadline. It may be repeated.
@@ -154,13 +159,13 @@ impl Shared {
             // Only the regular run of the stage cuts jobs off, and reports them.
             system.run_stage(Stage::StoredWork, Deadline::after(Duration::MAX)).await
         };
-        tokio::spawn(async move {
+        task::spawn(Box::pin(async move {
             tokio::select! {
                 biased;
                 _ = ended.wait_for(Option::is_some) => {}
                 _ = timeout_at(until, pause) => {}
             }
-        });
+        }));
     }
 
     /// Finishes calls and events. They get a moment even if earlier stages have used up their time.
@@ -256,7 +261,7 @@ impl Shared {
     /// Spawns the task that owns the modules. They are freed even if tokio drops it.
     pub(super) fn spawn_clean_up(self: &Arc<Self>) {
         let guard = ModulesGuard(self.clone());
-        tokio::spawn(async move { guard.0.clean_up_when_stopped().await });
+        task::spawn(Box::pin(async move { guard.0.clean_up_when_stopped().await }));
     }
 
     /// Waits until the runtime's supervisor has ended, and then clears the table of loaded modules.

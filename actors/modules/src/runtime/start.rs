@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use umbel_actors::__private::after;
+use umbel_actors::__private::task;
 use umbel_actors::supervision::Intensity;
 use umbel_actors::{Strategy, Supervisor, System};
 use umbel_services::ServiceManager;
@@ -30,107 +32,116 @@ use crate::settings::Settings;
 
 impl Runtime {
     /// Starts the supervisor, the servers and the database, and then loads the modules in this order.
-    pub(crate) async fn start(
+    pub(crate) fn start(
         parts: Parts,
         handle: &OnceLock<Self>,
         modules: Vec<SharedModule>,
-    ) -> Result<Self, StartRuntimeError> {
-        if parts.extension.is_none()
-            && (parts.config.app.is_some()
-                || parts.config.cluster.is_some()
-                || parts.config.observe.is_some())
-        {
-            tracing::warn!(target: "umbel::module", "the sections `app`, `cluster` and `observe` have no effect: only an `App` reads them");
-        }
-        let owns_system = parts.system.is_none();
-        let system = parts.system.unwrap_or_else(|| System::new(parts.name.as_str()));
-        // With a directory or modules elsewhere, there may be services that are unknown here.
-        let is_on_a_node = parts.directory.is_some();
-        let knows_all = parts.directory.is_none() && parts.elsewhere.is_empty();
-        let mut services = ServiceManager::builder(&system).config(parts.config.services.clone());
-        if let Some(directory) = parts.directory {
-            services = services.directory(directory);
-        }
-        let Intensity { restarts, period } = parts.options.module_intensity;
-        let supervisor = Supervisor::new(format!("runtime/{}", parts.name), Strategy::OneForOne)
-            .intensity(restarts, period);
-        let supervisor = system.supervise(supervisor).await?;
-        let bus = parts.bus.unwrap_or_else(|| Arc::new(LocalEvents::new(&system)));
-        let resources = Arc::new(Resources {
-            services: services.build(),
-            bus: RuntimeBus::new(bus, &system),
-            holds_routes: Arc::new(AtomicBool::new(parts.extension.is_some())),
-            extension: parts.extension,
-            losses: Losses::default(),
-            system,
-            settings: Settings::new(parts.config),
-            options: parts.options,
-            offers: Arc::default(),
-            #[cfg(feature = "database")]
-            database: OnceLock::new(),
-        });
-        let shared = Arc::new(Shared {
-            name: parts.name,
-            table: ModuleTable::new(resources.offers.clone()),
-            resources,
-            elsewhere: parts.elsewhere,
-            is_on_a_node,
-            known: Mutex::new(parts.factories),
-            generations: Mutex::default(),
-            supervisor,
-            changing: tokio::sync::Mutex::default(),
-            unloading: Unloading::default(),
-            is_started: AtomicBool::new(false),
-            stopping: watch::Sender::new(None),
-            ended: watch::Sender::new(None),
-            advice: OnceLock::new(),
-            owns_system,
-            #[cfg(feature = "database")]
-            owns_database: parts.database.open.is_none(),
-            #[cfg(feature = "http")]
-            http: Http::new(&parts.http),
-            #[cfg(feature = "http")]
-            http_parts: parts.http.clone(),
-        });
-        shared.resources.system.publish_view("modules", Arc::<Shared>::downgrade(&shared));
-        shared.resources.system.add_staged(Arc::<Shared>::downgrade(&shared));
-        shared.spawn_clean_up();
-        handle.get_or_init(|| Self { shared: shared.clone() });
-        let mut starting = StartGuard::new(Self { shared: shared.clone() });
-        // Start the server before the modules, so that `/readyz` already answers "not ready". Start it before
-        // the database, because a port that is in use would otherwise leave a new database file behind.
-        #[cfg(feature = "http")]
-        if let Err(why) = shared.serve(parts.http).await {
-            starting.roll_back().await;
-            return Err(why);
-        }
-        #[cfg(feature = "database")]
-        match parts.database.open().await {
-            Ok(Some(database)) => {
-                shared.resources.database.set(database).expect("the database is opened only once");
+    ) -> BoxFuture<'_, Result<Self, StartRuntimeError>> {
+        Box::pin(async move {
+            if parts.extension.is_none()
+                && (parts.config.app.is_some()
+                    || parts.config.cluster.is_some()
+                    || parts.config.observe.is_some())
+            {
+                tracing::warn!(target: "umbel::module", "the sections `app`, `cluster` and `observe` have no effect: only an `App` reads them");
             }
-            Ok(None) => {}
-            Err(why) => {
+            let owns_system = parts.system.is_none();
+            let system = parts.system.unwrap_or_else(|| System::new(parts.name.as_str()));
+            // With a directory or modules elsewhere, there may be services that are unknown here.
+            let is_on_a_node = parts.directory.is_some();
+            let knows_all = parts.directory.is_none() && parts.elsewhere.is_empty();
+            let mut services =
+                ServiceManager::builder(&system).config(parts.config.services.clone());
+            if let Some(directory) = parts.directory {
+                services = services.directory(directory);
+            }
+            let Intensity { restarts, period } = parts.options.module_intensity;
+            let supervisor =
+                Supervisor::new(format!("runtime/{}", parts.name), Strategy::OneForOne)
+                    .intensity(restarts, period);
+            let supervisor = system.supervise(supervisor).await?;
+            let bus = parts.bus.unwrap_or_else(|| Arc::new(LocalEvents::new(&system)));
+            let resources = Arc::new(Resources {
+                services: services.build(),
+                bus: RuntimeBus::new(bus, &system),
+                holds_routes: Arc::new(AtomicBool::new(parts.extension.is_some())),
+                extension: parts.extension,
+                losses: Losses::default(),
+                system,
+                settings: Settings::new(parts.config),
+                options: parts.options,
+                offers: Arc::default(),
+                #[cfg(feature = "database")]
+                database: OnceLock::new(),
+            });
+            let shared = Arc::new(Shared {
+                name: parts.name,
+                table: ModuleTable::new(resources.offers.clone()),
+                resources,
+                elsewhere: parts.elsewhere,
+                is_on_a_node,
+                known: Mutex::new(parts.factories),
+                generations: Mutex::default(),
+                supervisor,
+                changing: tokio::sync::Mutex::default(),
+                unloading: Unloading::default(),
+                is_started: AtomicBool::new(false),
+                stopping: watch::Sender::new(None),
+                ended: watch::Sender::new(None),
+                advice: OnceLock::new(),
+                owns_system,
+                #[cfg(feature = "database")]
+                owns_database: parts.database.open.is_none(),
+                #[cfg(feature = "http")]
+                http: Http::new(&parts.http),
+                #[cfg(feature = "http")]
+                http_parts: parts.http.clone(),
+            });
+            shared.resources.system.publish_view("modules", Arc::<Shared>::downgrade(&shared));
+            shared.resources.system.add_staged(Arc::<Shared>::downgrade(&shared));
+            shared.spawn_clean_up();
+            handle.get_or_init(|| Self::new(shared.clone()));
+            let mut starting = StartGuard::new(Self::new(shared.clone()));
+            // Start the server before the modules, so that `/readyz` already answers "not ready". Start it before
+            // the database, because a port that is in use would otherwise leave a new database file behind.
+            #[cfg(feature = "http")]
+            if let Err(why) = shared.serve(parts.http).await {
+                starting.roll_back().await;
+                return Err(why);
+            }
+            #[cfg(feature = "database")]
+            match parts.database.open().await {
+                Ok(Some(database)) => {
+                    shared
+                        .resources
+                        .database
+                        .set(database)
+                        .expect("the database is opened only once");
+                }
+                Ok(None) => {}
+                Err(why) => {
+                    starting.roll_back().await;
+                    return Err(why.into());
+                }
+            }
+            if let Err(why) = shared.load_all(modules).await {
                 starting.roll_back().await;
                 return Err(why.into());
             }
-        }
-        if let Err(why) = shared.load_all(modules).await {
-            starting.roll_back().await;
-            return Err(why.into());
-        }
-        if knows_all {
-            let table = shared.table.all();
-            let offered =
-                table.iter().flat_map(|loaded| shared.table.view(loaded).services).collect();
-            for warning in unknown_services(&shared.resources.settings.latest().services, &offered)
-            {
-                tracing::warn!("{warning}");
+            if knows_all {
+                let table = shared.table.all();
+                let offered =
+                    table.iter().flat_map(|loaded| shared.table.view(loaded).services).collect();
+                for warning in
+                    unknown_services(&shared.resources.settings.latest().services, &offered)
+                {
+                    tracing::warn!("{warning}");
+                }
             }
-        }
-        #[cfg(feature = "http")]
-        shared.http.routes().set_incomplete(false);
-        Ok(starting.finish())
+            #[cfg(feature = "http")]
+            shared.http.routes().set_incomplete(false);
+            Ok(starting.finish())
+        })
     }
 
     /// Registers these modules in a runtime that has none, and drops them again.
@@ -138,7 +149,7 @@ impl Runtime {
         &self,
         modules: Vec<(String, SharedModule)>,
     ) -> Result<(), LoadError> {
-        let Shared { table, .. } = &*self.shared;
+        let table = &self.shared.table;
         // A module can read the offers of those in the table.
         let outcome = modules.into_iter().try_for_each(|(name, module)| {
             table.push(&Loaded::new(name, self.shared.prepare(module, 1, None)?));
@@ -184,7 +195,7 @@ impl Shared {
         self.resources.holds_routes.store(false, Ordering::Release);
         self.is_started.store(true, Ordering::Release);
         for module in failed {
-            tokio::spawn(self.clone().load_eventually(module));
+            task::spawn(Box::pin(self.clone().load_eventually(module)));
         }
         Ok(())
     }
@@ -250,7 +261,7 @@ impl Drop for StartGuard {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             let within = runtime.shared.resources.options.drain;
-            tokio::spawn(async move { runtime.shutdown(within).await });
+            task::spawn(Box::pin(async move { runtime.shutdown(within).await }));
         }
     }
 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use umbel_actors::__private::task;
 use umbel_actors::{Address, System};
 
 use super::options::ServiceOptions;
@@ -152,7 +153,8 @@ impl Handles {
     ) -> Arc<Self> {
         let (followed, sweep) = (Mutex::default(), OnceLock::new());
         let handles = Arc::new(Self { directory, followed, max: max.max(1), sweep });
-        let task = tokio::spawn(sweep_idle(Arc::downgrade(&handles), system.clone(), idle));
+        let task =
+            task::spawn(Box::pin(sweep_idle(Arc::downgrade(&handles), system.clone(), idle)));
         let _ = handles.sweep.set(AbortOnDropHandle::new(task));
         handles
     }

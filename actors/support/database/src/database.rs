@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use sqlx::pool::PoolConnection;
 use sqlx::{Any, AnyConnection, AnyPool, Connection, PgPool, Pool};
 use thiserror::Error;
@@ -123,36 +124,43 @@ impl Database {
     /// # Panics
     /// Panics if the program has already called `sqlx::any::install_drivers` with its own drivers.
     pub async fn open_with(options: impl Into<DatabaseOptions>) -> Result<Self, OpenError> {
-        let options = Arc::new(options.into().sane());
-        sqlx::any::install_default_drivers();
-        let mut reached = open::reach(&options).await?;
-        let url = &options.url;
-        let refused = |why| OpenError::Refused { url: url.clone(), why };
-        let shared = Arc::<Shared>::default();
-        if url.kind() == DatabaseKind::Postgres {
-            // After a failure, the pool only replaces its first connections once.
-            let _ = timeout(DONE_WITHIN, shared.freshness.refresh::<Any>(&mut reached.connection))
-                .await;
-        }
-        let pools = Pools::new(&options, reached.connect.clone(), shared).map_err(refused)?;
-        let is_pooled = reached.is_pooled;
-        if url.hosts().is_some() {
-            failover::spawn(options.clone(), &pools, reached);
-        } else {
-            // The database has answered, and this connection has no further use.
-            let _ = reached.connection.close().await;
-        }
-        tracing::debug!(url = %url, connections = options.connections_max, "opened a database");
-        let (write_permits, unanswered) = (Arc::new(Semaphore::new(1)), Arc::default());
-        Ok(Self {
-            options,
-            pools,
-            is_pooled,
-            write_permits,
-            file_permits: Arc::new(Semaphore::new(1)),
-            schema: Arc::default(),
-            unanswered,
-            pinged: Arc::default(),
+        Self::opening(options.into()).await
+    }
+
+    fn opening(options: DatabaseOptions) -> BoxFuture<'static, Result<Self, OpenError>> {
+        Box::pin(async move {
+            let options = Arc::new(options.sane());
+            sqlx::any::install_default_drivers();
+            let mut reached = open::reach(&options).await?;
+            let url = &options.url;
+            let refused = |why| OpenError::Refused { url: url.clone(), why };
+            let shared = Arc::<Shared>::default();
+            if url.kind() == DatabaseKind::Postgres {
+                // After a failure, the pool only replaces its first connections once.
+                let _ =
+                    timeout(DONE_WITHIN, shared.freshness.refresh::<Any>(&mut reached.connection))
+                        .await;
+            }
+            let pools = Pools::new(&options, reached.connect.clone(), shared).map_err(refused)?;
+            let is_pooled = reached.is_pooled;
+            if url.hosts().is_some() {
+                failover::spawn(options.clone(), &pools, reached);
+            } else {
+                // The database has answered, and this connection has no further use.
+                let _ = reached.connection.close().await;
+            }
+            tracing::debug!(url = %url, connections = options.connections_max, "opened a database");
+            let (write_permits, unanswered) = (Arc::new(Semaphore::new(1)), Arc::default());
+            Ok(Self {
+                options,
+                pools,
+                is_pooled,
+                write_permits,
+                file_permits: Arc::new(Semaphore::new(1)),
+                schema: Arc::default(),
+                unanswered,
+                pinged: Arc::default(),
+            })
         })
     }
 
@@ -218,7 +226,13 @@ impl Database {
 
     /// Returns a connection from the pool. Dropping it returns it to the pool.
     pub async fn acquire(&self) -> Result<PoolConnection<Any>, AcquireError> {
-        self.pool().acquire().await.map_err(|why| self.acquire_error(self.pool(), why))
+        self.acquiring().await
+    }
+
+    fn acquiring(&self) -> BoxFuture<'_, Result<PoolConnection<Any>, AcquireError>> {
+        Box::pin(async move {
+            self.pool().acquire().await.map_err(|why| self.acquire_error(self.pool(), why))
+        })
     }
 
     /// Begins a transaction. Dropping it before the commit rolls it back.
@@ -263,14 +277,16 @@ impl Database {
         self.begin_with("PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE".into(), Some(permit)).await
     }
 
-    pub(crate) async fn begin_with(
+    pub(crate) fn begin_with(
         &self,
         statement: String,
         permit: Option<OwnedSemaphorePermit>,
-    ) -> Result<Transaction, AcquireError> {
-        let (loan, permits) = self.lend_with(self.pool(), permit).await?;
-        let begun = Transaction::begin(loan, statement, permits).await;
-        begun.map_err(|why| self.acquire_error(self.pool(), why))
+    ) -> BoxFuture<'_, Result<Transaction, AcquireError>> {
+        Box::pin(async move {
+            let (loan, permits) = self.lend_with(self.pool(), permit).await?;
+            let begun = Transaction::begin(loan, statement, permits).await;
+            begun.map_err(|why| self.acquire_error(self.pool(), why))
+        })
     }
 
     /// Returns a connection. A writer gets the permit of the file in addition to that of its pool.

@@ -10,6 +10,7 @@ mod statements;
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use sqlx::{AnyConnection, AssertSqlSafe, Executor};
 use tokio::time::{Instant, sleep};
 
@@ -83,69 +84,85 @@ impl Database {
         module: &str,
         migrations: &[Migration],
     ) -> Result<Migrated, MigrateError> {
-        let plan = Plan::new(module, migrations, self.kind())?;
-        let kind = self.kind();
-        let mut migrated = Migrated::default();
-        let mut keys = ForeignKeys::On;
-        let bookkeeping = |why| MigrateError::Bookkeeping { module: module.into(), why };
-        let step_within = self.options().operation_within;
-        let waits = self.options().acquire_within.saturating_add(self.options().migrate_within);
-        let begin_within = waits.saturating_add(step_within);
-        loop {
-            // Read the history again under the lock: another program may have run migrations
-            // meanwhile.
-            let begun = self.in_time(begin_within, self.begin_migrating(module, keys)).await;
-            let mut transaction = begun.map_err(bookkeeping)??;
-            let read = self.in_time(step_within, history::read(&mut transaction, module, kind));
-            let applied = match read.await.flatten() {
-                // A module without migrations does not need access to the history.
-                Err(why) if migrations.is_empty() && driver_error::is_permission_denied(&why) => {
+        self.migrating(module, migrations).await
+    }
+
+    fn migrating<'a>(
+        &'a self,
+        module: &'a str,
+        migrations: &'a [Migration],
+    ) -> BoxFuture<'a, Result<Migrated, MigrateError>> {
+        Box::pin(async move {
+            let plan = Plan::new(module, migrations, self.kind())?;
+            let kind = self.kind();
+            let mut migrated = Migrated::default();
+            let mut keys = ForeignKeys::On;
+            let bookkeeping = |why| MigrateError::Bookkeeping { module: module.into(), why };
+            let step_within = self.options().operation_within;
+            let waits = self.options().acquire_within.saturating_add(self.options().migrate_within);
+            let begin_within = waits.saturating_add(step_within);
+            loop {
+                // Read the history again under the lock: another program may have run migrations
+                // meanwhile.
+                let begun = self.in_time(begin_within, self.begin_migrating(module, keys)).await;
+                let mut transaction = begun.map_err(bookkeeping)??;
+                let read = self.in_time(step_within, history::read(&mut transaction, module, kind));
+                let applied = match read.await.flatten() {
+                    // A module without migrations does not need access to the history.
+                    Err(why)
+                        if migrations.is_empty() && driver_error::is_permission_denied(&why) =>
+                    {
+                        return Ok(migrated);
+                    }
+                    applied => applied.map_err(bookkeeping)?,
+                };
+                migrated.version = applied.last().map(Applied::version);
+                let Next { migration, ahead } = plan.next(&applied, self.options().ahead)?;
+                let Some(migration) = migration else {
+                    migrated.ahead = ahead.iter().map(Applied::version).collect();
+                    if !ahead.is_empty() {
+                        let ahead = &migrated.ahead;
+                        tracing::warn!(module, ?ahead, "the database is ahead of the module");
+                    }
+                    let noted = self.in_time(step_within, self.note_schema(&mut transaction)).await;
+                    noted.flatten().map_err(bookkeeping)?;
+                    let committed = self.in_time(step_within, transaction.commit()).await;
+                    committed.flatten().map_err(bookkeeping)?;
                     return Ok(migrated);
+                };
+                if kind == DatabaseKind::Sqlite {
+                    let script = Script::read(migration.sql(kind));
+                    if script.leaves_wal() {
+                        let (version, name) = (migration.version(), migration.name());
+                        return Err(MigrateError::JournalMode {
+                            module: module.into(),
+                            version,
+                            name,
+                        });
+                    }
+                    let required = foreign_keys::required(&mut transaction, &script).await;
+                    let required = required.map_err(bookkeeping)?;
+                    if required != std::mem::replace(&mut keys, required) {
+                        // Foreign keys cannot be switched within a transaction.
+                        transaction.rollback().await.map_err(bookkeeping)?;
+                        continue;
+                    }
                 }
-                applied => applied.map_err(bookkeeping)?,
-            };
-            migrated.version = applied.last().map(Applied::version);
-            let Next { migration, ahead } = plan.next(&applied, self.options().ahead)?;
-            let Some(migration) = migration else {
-                migrated.ahead = ahead.iter().map(Applied::version).collect();
-                if !ahead.is_empty() {
-                    let ahead = &migrated.ahead;
-                    tracing::warn!(module, ?ahead, "the database is ahead of the module");
+                history::prepare(&mut transaction, kind).await.map_err(bookkeeping)?;
+                if migration.is_outside_transaction(kind) {
+                    let committed = self.in_time(step_within, transaction.commit()).await;
+                    committed.flatten().map_err(bookkeeping)?;
+                    if !Box::pin(Outside { database: self, module, migration }.run()).await? {
+                        continue;
+                    }
+                } else {
+                    self.run_migration(module, migration, transaction, keys).await?;
                 }
-                let noted = self.in_time(step_within, self.note_schema(&mut transaction)).await;
-                noted.flatten().map_err(bookkeeping)?;
-                let committed = self.in_time(step_within, transaction.commit()).await;
-                committed.flatten().map_err(bookkeeping)?;
-                return Ok(migrated);
-            };
-            if kind == DatabaseKind::Sqlite {
-                let script = Script::read(migration.sql(kind));
-                if script.leaves_wal() {
-                    let (version, name) = (migration.version(), migration.name());
-                    return Err(MigrateError::JournalMode { module: module.into(), version, name });
-                }
-                let required = foreign_keys::required(&mut transaction, &script).await;
-                let required = required.map_err(bookkeeping)?;
-                if required != std::mem::replace(&mut keys, required) {
-                    // Foreign keys cannot be switched within a transaction.
-                    transaction.rollback().await.map_err(bookkeeping)?;
-                    continue;
-                }
+                tracing::info!(module, %migration, "migrated the database");
+                migrated.ran.push(migration.version());
+                keys = ForeignKeys::On;
             }
-            history::prepare(&mut transaction, kind).await.map_err(bookkeeping)?;
-            if migration.is_outside_transaction(kind) {
-                let committed = self.in_time(step_within, transaction.commit()).await;
-                committed.flatten().map_err(bookkeeping)?;
-                if !Box::pin(Outside { database: self, module, migration }.run()).await? {
-                    continue;
-                }
-            } else {
-                self.run_migration(module, migration, transaction, keys).await?;
-            }
-            tracing::info!(module, %migration, "migrated the database");
-            migrated.ran.push(migration.version());
-            keys = ForeignKeys::On;
-        }
+        })
     }
 
     /// Begins a transaction that holds the lock for migrations.

@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use umbel_actors::__private::task;
 use umbel_actors::System;
 use umbel_durable::StoreError;
 use umbel_durable_sql::__private_sql::Publications;
@@ -33,7 +34,7 @@ pub(crate) fn resume(app: &App) {
         return;
     }
     let app = app.clone();
-    tokio::spawn(async move {
+    task::spawn(Box::pin(async move {
         let publications = Publications(app.store().clone());
         tokio::select! {
             biased;
@@ -43,7 +44,7 @@ pub(crate) fn resume(app: &App) {
                 start(&app);
             }
         }
-    });
+    }));
 }
 
 /// Starts the sweeper unless it runs. It runs until the application shuts down.
@@ -58,13 +59,13 @@ fn spawn(app: &App) {
         publications: Publications(app.store().clone()),
         next_expiry: Instant::now(),
     };
-    tokio::spawn(async move {
+    task::spawn(Box::pin(async move {
         tokio::select! {
             biased;
             () = system.stopped() => {}
             () = sweeper.run() => {}
         }
-    });
+    }));
 }
 
 impl Sweeper {

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use umbel_actors::__private::task;
 use umbel_durable::{Durable, Durables, Failure, Options, StartError, Turn};
 
 use super::entry::{Body, Entry, Trace};
@@ -54,7 +55,7 @@ impl Topic {
         sweeper::start(app);
         let system = app.system().clone();
         let durables = app.durables().clone();
-        tokio::spawn(async move {
+        task::spawn(Box::pin(async move {
             let attempts = async {
                 while !system.is_ending()
                     && let Err(why) = (self.start)(durables.clone()).await
@@ -68,7 +69,7 @@ impl Topic {
                 () = system.stopped() => {}
                 () = attempts => {}
             }
-        });
+        }));
     }
 }
 

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
+use umbel_actors::__private::task;
 use umbel_actors::{AskError, System};
 use umbel_durable::__private::{
     Cluster, Hint, HintTopics, Holder, Inbox, Outcome, Received, Request,
@@ -258,7 +259,7 @@ impl Cluster for Nodes {
                 Ok(()) => Ok(()),
                 // An outage of the database does not fail a start.
                 Err(OwnershipError::Unknown) if self.owned.has_lease() => {
-                    let task = tokio::spawn(self.clone().declare_later(kind, inbox));
+                    let task = task::spawn(Box::pin(self.clone().declare_later(kind, inbox)));
                     if let Some(earlier) = self.known.lock().repeating.insert(kind, task) {
                         earlier.abort();
                     }
@@ -295,7 +296,10 @@ impl Cluster for Nodes {
         self.known.lock().comparisons.entry(kind).or_insert_with(|| {
             let new = Arc::new(Comparison::new(self.owned.clone(), store, kind, name(kind)));
             let system = self.owned.node().system().clone();
-            self.runtime.spawn(comparison::repeat(Arc::downgrade(&new), system));
+            task::spawn_on(
+                &self.runtime,
+                Box::pin(comparison::repeat(Arc::downgrade(&new), system)),
+            );
             new
         });
     }
@@ -402,7 +406,7 @@ impl Cluster for Nodes {
         } else if known.searched.get(kind).is_none_or(|last| last.elapsed() >= SEARCH_INTERVAL) {
             known.searched.insert(kind, Instant::now());
             let nodes = self.clone();
-            tokio::spawn(async move { nodes.find(kind).await.is_ok() });
+            task::spawn(Box::pin(async move { nodes.find(kind).await.is_ok() }));
         }
     }
 }

@@ -3,6 +3,8 @@
 use std::any::{Any, TypeId};
 use std::sync::Arc;
 
+use umbel_actors::__private::task;
+
 use super::entity::{AsyncEntity, EntityOptions};
 use super::runner::{EntityType, ShardRunner};
 use super::snapshot::Codec;
@@ -48,7 +50,7 @@ impl Revision {
         let runner: Arc<dyn Any + Send + Sync> = runner;
         let runner = runner.downcast::<ShardRunner>().expect(OF_ENTITIES);
         if runner.replace(&self.entity_type) {
-            shared.runtime.spawn(async move { runner.update_workers().await });
+            task::spawn_on(&shared.runtime, Box::pin(async move { runner.update_workers().await }));
         }
     }
 

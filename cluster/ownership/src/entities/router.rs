@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::__private::after;
 use umbel_actors::__private::methods::Asking;
+use umbel_actors::__private::task;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{AskError, Reply, TellError};
 use umbel_grants::{Key, Name};
@@ -175,7 +176,10 @@ impl Router {
     fn open_gate(&self, key: SharedKey, hash: u64) {
         let this = self.clone();
         let probe = move |gate| this.clone().probe(key.clone(), hash, gate).boxed();
-        self.shared.runtime.spawn(self.gates.clone().watch(hash, Box::new(probe)));
+        task::spawn_on(
+            &self.shared.runtime,
+            Box::pin(self.gates.clone().watch(hash, Box::new(probe))),
+        );
     }
 
     /// Waits until an entity's queue has room. Returns `None` if no holder answers.

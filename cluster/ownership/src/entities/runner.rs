@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use umbel_actors::__private::after;
 use umbel_actors::__private::owned::Lease;
+use umbel_actors::__private::task;
 use umbel_actors::wire::Deliver;
 use umbel_grants::Name;
 
@@ -345,10 +346,13 @@ impl Drop for OpenShard<'_> {
             return;
         }
         let (worker, number, epoch) = (self.worker.clone(), self.number, self.holding.epoch);
-        self.holding.shared.runtime.spawn(async move {
-            let _ = call_in(&*worker, move |it| it.discard(number, epoch)).await;
-            worker.release().await;
-        });
+        task::spawn_on(
+            &self.holding.shared.runtime,
+            Box::pin(async move {
+                let _ = call_in(&*worker, move |it| it.discard(number, epoch)).await;
+                worker.release().await;
+            }),
+        );
     }
 }
 

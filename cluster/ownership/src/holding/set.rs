@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::{Lease, Placement};
+use umbel_actors::__private::task;
 use umbel_grants::__private::Defect;
 use umbel_grants::{Grant, Grants, Key, Kind, Purpose, SessionId};
 use umbel_protocol::NodeName;
@@ -176,7 +177,10 @@ impl Holdings {
                 resists_freeze: OnceLock::new(),
                 orders,
             };
-            let task = AbortOnDropHandle::new(shared.runtime.spawn(holding.run(runner, transfer)));
+            let task = AbortOnDropHandle::new(task::spawn_on(
+                &shared.runtime,
+                Box::pin(holding.run(runner, transfer)),
+            ));
             Held { epoch: grant.epoch, order, placed, marked_by: BTreeSet::new(), _task: task }
         });
         if let Some(moving) = grant.moving {
@@ -206,13 +210,16 @@ impl Holdings {
         }
         let holder = table.sessions()[&session].enrolment.clone();
         let (node, marked) = (shared.node.clone(), key.clone());
-        let task = AbortOnDropHandle::new(shared.runtime.spawn(async move {
-            if let Some(left) = left {
-                left.vacated().await;
-            }
-            node.flush_large_messages(&holder.node, actor).await;
-            inbox::send_marker(&node, &holder, marked, epoch).await;
-        }));
+        let task = AbortOnDropHandle::new(task::spawn_on(
+            &shared.runtime,
+            Box::pin(async move {
+                if let Some(left) = left {
+                    left.vacated().await;
+                }
+                node.flush_large_messages(&holder.node, actor).await;
+                inbox::send_marker(&node, &holder, marked, epoch).await;
+            }),
+        ));
         self.markers.insert(key.clone(), (epoch, task));
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use umbel_actors::__private::task;
 use umbel_grants::{Electorate, Poll, Refusal, Settings, Step, Voters};
 use umbel_protocol::NodeName;
 
@@ -153,7 +154,7 @@ impl<'a> Seats<'a> {
         tracing::info!(target: "umbel", successor = %node, "this node hands over the lead");
         // The leader epoch ends in the middle of the transfer, which therefore needs a task of its own.
         let quorum = self.quorum.clone();
-        match tokio::spawn(async move { quorum.transfer_lead(id).await }).await {
+        match task::spawn(Box::pin(async move { quorum.transfer_lead(id).await })).await {
             Ok(Ok(())) => Answer::Done(0),
             Ok(Err(why)) => {
                 tracing::warn!(target: "umbel", successor = %node, %why, "the lead was not handed over");

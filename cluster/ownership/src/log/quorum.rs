@@ -12,6 +12,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use openraft::error::{Fatal, InitializeError, RaftError};
 use openraft::{BasicNode, Config, Membership, Raft, SnapshotPolicy};
 use parking_lot::RwLock;
@@ -175,11 +176,11 @@ impl<T: Table> Quorum<T> {
         let (led, leadership) = watch::channel((&*raft.metrics().borrow()).into());
         let log_end = Arc::new(AsyncRwLock::new(()));
         let mut tasks = JoinSet::new();
-        tasks.spawn(election::run(raft.clone(), peers.clone(), system.clone()));
-        tasks.spawn(callers::propose(raft.clone(), log_end.clone(), proposed));
-        tasks.spawn(callers::confirm(raft.clone(), doubted));
-        tasks.spawn(leadership::follow(raft.metrics(), led));
-        tasks.spawn(compact(raft.clone(), log.grown_bytes(), log_bytes_max));
+        tasks.spawn(election::run(raft.clone(), peers.clone(), system.clone()).boxed());
+        tasks.spawn(callers::propose(raft.clone(), log_end.clone(), proposed).boxed());
+        tasks.spawn(callers::confirm(raft.clone(), doubted).boxed());
+        tasks.spawn(leadership::follow(raft.metrics(), led).boxed());
+        tasks.spawn(compact(raft.clone(), log.grown_bytes(), log_bytes_max).boxed());
         Ok(Self {
             raft,
             scope,

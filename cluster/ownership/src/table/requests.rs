@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -72,16 +73,18 @@ impl<A> Requests<A> {
 
 impl Links {
     /// Sends one request to the current leader. A change of the path does not end the wait.
-    pub(crate) async fn ask(&self, request: Request) -> Answer {
-        let mut leaders = self.leader.subscribe();
-        let Some((leader, leader_epoch)) = leaders.borrow_and_update().clone() else {
-            return Answer::NotExecuted;
-        };
-        tokio::select! {
-            biased;
-            answer = self.ask_leader(&leader, leader_epoch.group, request) => answer,
-            _ = leaders.wait_for(|it| it.as_ref().is_none_or(|it| it.1 != leader_epoch)) => Answer::Unknown,
-        }
+    pub(crate) fn ask(&self, request: Request) -> BoxFuture<'_, Answer> {
+        Box::pin(async move {
+            let mut leaders = self.leader.subscribe();
+            let Some((leader, leader_epoch)) = leaders.borrow_and_update().clone() else {
+                return Answer::NotExecuted;
+            };
+            tokio::select! {
+                biased;
+                answer = self.ask_leader(&leader, leader_epoch.group, request) => answer,
+                _ = leaders.wait_for(|it| it.as_ref().is_none_or(|it| it.1 != leader_epoch)) => Answer::Unknown,
+            }
+        })
     }
 
     /// Sends one request to the leader of any group.

@@ -8,6 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
+use umbel_actors::__private::task;
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{AcquireError, Database};
 use umbel_durable::StoreError;
@@ -204,7 +205,7 @@ async fn lease_of_either(first: &Database, second: &Database) -> Result<Lease, A
     let (lease, others) = select_ok([asked, Box::pin(Lease::of(second.clone()))]).await?;
     // Dropping a request would close the connection that it is opening or checking.
     for other in others {
-        tokio::spawn(timeout(RETURN_WITHIN, other));
+        task::spawn(Box::pin(timeout(RETURN_WITHIN, other)));
     }
     Ok(lease)
 }

@@ -7,6 +7,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout_at};
+use umbel_actors::__private::task;
 use umbel_actors::System;
 
 use super::{CallPlan, Caller, Failed, OVERDUE_DIVISOR, Picked, Role, combined_error};
@@ -128,9 +129,12 @@ impl Drop for Permit<'_> {
         let (Some(held), Some(deadline)) = (self.held.take(), self.runs_until) else { return };
         let Ok(runtime) = Handle::try_current() else { return };
         let system = self.system.clone();
-        runtime.spawn(async move {
-            let _ = timeout_at(deadline, system.stopped()).await;
-            drop(held);
-        });
+        task::spawn_on(
+            &runtime,
+            Box::pin(async move {
+                let _ = timeout_at(deadline, system.stopped()).await;
+                drop(held);
+            }),
+        );
     }
 }

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
+use umbel_actors::__private::task;
 use umbel_actors::codec;
 use umbel_cluster::{ClusterTopic, Node, TopicError};
 use umbel_modules::{EventError, LocalEvents, Occurrence, PUBLISH_WITHIN};
@@ -96,7 +97,7 @@ impl Pacing {
                 exchange,
                 windows: Mutex::default(),
                 message_bytes_max: node.config().message_bytes_max,
-                _listening: AbortOnDropHandle::new(tokio::spawn(listening)),
+                _listening: AbortOnDropHandle::new(task::spawn(Box::pin(listening))),
             })
         }))
     }
@@ -181,12 +182,12 @@ impl Pacing {
             peer.silence.lock().get_or_insert_with(|| {
                 let (exchange, peer) = (self.exchange.clone(), Arc::downgrade(peer));
                 let (node, topic) = (node.to_owned(), topic.to_owned());
-                let task = tokio::spawn(async move {
+                let task = task::spawn(Box::pin(async move {
                     let answer = exchange.ask(&node, &topic, None).await;
                     if let Some(peer) = peer.upgrade() {
                         peer.record(number, answer.map_or(Room::Full, |it| it.room));
                     }
-                });
+                }));
                 (asked, AbortOnDropHandle::new(task))
             });
             if peer.is_skipped(number) {
