@@ -125,9 +125,12 @@ impl<A: Actor> Running<A> {
             }
             (outcome, _) => outcome,
         };
-        lifecycle.set_exit(if outcome.is_ok() { Exit::Stopped } else { Exit::Killed });
         // A task may have failed meanwhile. From now on the exit no longer changes.
-        let outcome = with_failure(outcome, lifecycle);
+        let exit = lifecycle.set_exit(if outcome.is_ok() { Exit::Stopped } else { Exit::Killed });
+        let outcome = match (outcome, exit) {
+            (Ok(()), Exit::Failed(why)) => Err(Abnormal::Failed(why.into())),
+            (outcome, _) => outcome,
+        };
         if lifecycle.has_jobs() {
             report_cancelled(guard.hooks.slot.head());
         }

@@ -119,11 +119,12 @@ pub(super) fn start_once<A: Actor>(
     actor: A,
 ) -> impl Future<Output = Result<Address<A::Message>, SpawnError>> {
     let address = Address::local(Arc::clone(&launch.owner));
-    Running::new(launch).start(ready(Ok(actor))).map(|started| {
-        let run = started.map_err(failed_start)?.run().map(contained::discard);
-        crate::runtime::task::spawn(Box::pin(run));
+    let started = Running::new(launch).start(ready(Ok(actor)));
+    async move {
+        let running = started.await.map_err(failed_start)?;
+        crate::runtime::task::spawn(Box::pin(async { contained::discard(running.run().await) }));
         Ok(address)
-    })
+    }
 }
 
 pub(super) fn failed_start(why: ActorProcessingErr) -> SpawnError {

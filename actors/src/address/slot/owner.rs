@@ -26,8 +26,12 @@ impl<M: Message> SlotOwner<M> {
 
     /// Reports the messages that were kept for an incarnation that will never start.
     fn lose_kept(&self) {
+        let buffered = self.restart_buffer.close();
+        if buffered.is_empty() && self.retained.is_none() {
+            return;
+        }
         let mut lost = BTreeMap::<_, u64>::new();
-        for (envelope, bytes) in self.restart_buffer.close() {
+        for (envelope, bytes) in buffered {
             let message = &envelope.message;
             *lost.entry((bytes > 0, message.addressee(), name_of(message))).or_default() += 1;
             reply::drop_with_reason(&Unanswered::NoSuchActor, Contained::new(envelope));
