@@ -78,7 +78,7 @@ pub async fn run_on<T: Send + 'static>(runtime: &Handle, work: BoxFuture<'static
     if Handle::try_current().is_ok_and(|current| current.id() == runtime.id()) {
         return Some(work.await);
     }
-    match AbortOnDropHandle::new(task::spawn_on(&runtime, Box::pin(work.in_current_span()))).await {
+    match AbortOnDropHandle::new(task::spawn_on(runtime, Box::pin(work.in_current_span()))).await {
         Err(why) if why.is_panic() => resume_unwind(why.into_panic()),
         outcome => outcome.ok(),
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use umbel_actors::__private::task;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, AskError, Message, Reply, SpawnError};
 use umbel_cluster::Node;
@@ -104,11 +103,11 @@ impl Actor for Inbox {
                 return Ok(());
             };
             let answer = jobs.answer(&request, reply.remaining().unwrap_or(within));
-            task::spawn(Box::pin(async move {
+            tokio::spawn(async move {
                 if let Some(answer) = answer.await {
                     reply.send(Some(answer));
                 }
-            }));
+            });
             return Ok(());
         }
         shared

@@ -1,10 +1,10 @@
 //! The requests of a node to the leader.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -73,7 +73,10 @@ impl<A> Requests<A> {
 
 impl Links {
     /// Sends one request to the current leader. A change of the path does not end the wait.
-    pub(crate) fn ask(&self, request: Request) -> BoxFuture<'_, Answer> {
+    pub(crate) fn ask(
+        &self,
+        request: Request,
+    ) -> Pin<Box<dyn Future<Output = Answer> + Send + Sync + '_>> {
         Box::pin(async move {
             let mut leaders = self.leader.subscribe();
             let Some((leader, leader_epoch)) = leaders.borrow_and_update().clone() else {

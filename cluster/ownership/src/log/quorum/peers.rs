@@ -22,7 +22,6 @@ use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
-use umbel_actors::__private::task;
 
 use super::election::Stance;
 use super::format::{Position, decode};
@@ -98,11 +97,11 @@ impl Peers {
         };
         let Ok(permit) = self.0.requests.clone().try_acquire_owned() else { return };
         let (peers, raft, node) = (self.clone(), raft.clone(), node.to_owned());
-        task::spawn(Box::pin(async move {
+        tokio::spawn(async move {
             let body = Body::Answer(peers.serve(&raft, from, request).await);
             peers.0.wire.send(&node, Packet { to: from, from: to, number, body }.encode());
             drop(permit);
-        }));
+        });
     }
 
     /// Lets this voter handle a request of the voter `from`.
