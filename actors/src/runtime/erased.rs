@@ -1,4 +1,4 @@
-//! The state behind a handle, hidden from the compiler.
+//! The state of a handle, behind a trait object.
 
 use std::ops::Deref;
 

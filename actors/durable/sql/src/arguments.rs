@@ -170,7 +170,7 @@ pub(crate) fn of_commit<'a>(commit: &'a Commit, values: Values) -> Vec<Argument>
     ]
 }
 
-/// Returns the kind and the shards for stamps. The driver copies each argument several times, also an unused one.
+/// Returns the kind and the shards for stamps. The driver copies each argument several times, even an unused one.
 pub(crate) fn of_stamps(read: &Read) -> Vec<Argument> {
     vec![read.kind.into(), Argument::list(&read.stamps)]
 }
