@@ -1,6 +1,8 @@
 //! Configures and starts a node.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+pub(crate) mod addresses;
+
+use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +14,9 @@ use umbel_actors::ractor::SpawnErr;
 use umbel_actors::{Address, SHUTDOWN_PER_ACTOR, SpawnError, SpawnOptions, System};
 use umbel_derive::DebugAsDisplay;
 use umbel_observe::{Observe, Permission};
-use umbel_protocol::{Endpoint, IdentityError, NodeName, PeersConfigError, Profile, ProfileError};
+use umbel_protocol::{IdentityError, NodeName, PeersConfigError, Profile, ProfileError};
 
+use self::addresses::{FREE_PORT, endpoint, only_loopback};
 use crate::acceptor;
 use crate::certs::{CertsError, Credentials, warn_before_expiry};
 use crate::config::{Capacities, NodeConfig};
@@ -154,11 +157,7 @@ impl From<SpawnError> for StartError {
 
 impl NodeBuilder {
     pub(crate) fn dev(name: &str) -> Self {
-        Self {
-            dev: Some(name.to_owned()),
-            listen: Some("127.0.0.1:0".to_owned()),
-            ..Self::default()
-        }
+        Self { dev: Some(name.to_owned()), listen: Some(FREE_PORT.to_owned()), ..Self::default() }
     }
 
     /// Sets the node's credentials. The certificate also contains the node's name and cluster.
@@ -441,11 +440,6 @@ impl NodeBuilder {
     }
 }
 
-/// Returns the number of seeds and of sources of seeds.
-pub fn seed_count(node: &NodeBuilder) -> usize {
-    node.seeds.len() + node.sources.len()
-}
-
 /// Shuts the system down if the coordinator fails.
 ///
 /// Without its coordinator, a node has lost the state of its links. Stopping lets the other nodes
@@ -459,29 +453,6 @@ fn stop_with_coordinator(coordinator: &Address<Coordinate>, system: &System) {
             system.shutdown(SHUTDOWN_PER_ACTOR).await;
         }
     }));
-}
-
-fn endpoint(
-    transport: &dyn Transport,
-    setting: &'static str,
-    text: &str,
-) -> Result<Endpoint, StartError> {
-    let endpoint = Endpoint::new(text).map_err(AddressError::from);
-    endpoint.and_then(|endpoint| transport.check_address(text).map(|()| endpoint)).map_err(|why| {
-        StartError::Endpoint { setting, endpoint: text.chars().take(300).collect(), why }
-    })
-}
-
-fn only_loopback(address: &str) -> Result<(), StartError> {
-    let found = address
-        .to_socket_addrs()
-        .map_err(|source| StartError::Address { address: address.to_owned(), source })?;
-    for one in found {
-        if !one.ip().is_loopback() {
-            return Err(StartError::DevNotLoopback(one.to_string()));
-        }
-    }
-    Ok(())
 }
 
 impl std::fmt::Debug for NodeBuilder {

@@ -142,7 +142,7 @@ pub use transport::{
 pub mod __private {
     pub use umbel_observe::__private::Lateness;
 
-    pub use crate::builder::seed_count;
+    pub use crate::builder::addresses::ways_to_meet;
     pub use crate::certs::secret::{SecretError, SecretRoots};
     pub use crate::owner::{Account, Owner, refusal, refuse};
     pub use crate::runtimes::{RuntimeThread, Runtimes, run_on};

@@ -1,5 +1,6 @@
 //! The node of an application, and its ownership.
 
+mod peers;
 mod replica;
 mod settings;
 mod slot;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::storage::DirStorage;
-use umbel_cluster::__private::seed_count;
+use umbel_cluster::__private::ways_to_meet;
 use umbel_cluster::{
     Authority, ClusterName, Identity, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeName,
     Observe,
@@ -18,6 +19,7 @@ use umbel_hosting::{CertificateFiles, HostError};
 use umbel_ownership::__private::{record_sessions, start_alone};
 use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
 
+pub(crate) use self::peers::Peers;
 use self::replica::Replica;
 use self::slot::{Neighbours, Slot};
 use crate::app::App;
@@ -146,7 +148,7 @@ impl NodePlan {
             } else {
                 (builder, None)
             };
-        let seeds = seed_count(&builder);
+        let ways = ways_to_meet(&builder);
         let started = async {
             let (node, running) = host(builder, files, settings).await.map_err(AppError::start)?;
             if let Some(Replica { name, roots, .. }) = replica {
@@ -154,20 +156,16 @@ impl NodePlan {
                 tracing::info!(target: "umbel", "this replica is the node {name}, at {address}");
                 roots.keep_renewing(node.clone());
             }
-            let starts_alone = if let Some(mut slot) = slot {
+            let peers = Peers::of(&node, ways, slot.as_ref(), settings);
+            if let Some(mut slot) = slot {
                 slot.announce(&node.address().unwrap_or_default())?;
-                let neighbours = Neighbours::of(&slot.name, settings);
                 closing.finally(move || drop(slot));
-                // The folder is the only source of seeds, and only the folder has the node's port.
-                seeds == 1 && settings.cluster.listen.is_none() && neighbours.are_absent()
-            } else {
-                seeds == 0 && node.address().is_none()
-            };
+            }
             let folder = settings.folder_of(node.id().name.as_str());
             let process = Process {
                 system: node.system().clone(),
                 node,
-                starts_alone,
+                peers,
                 #[cfg(feature = "database")]
                 members,
                 folder,
@@ -276,7 +274,7 @@ pub(crate) async fn start_ownership(
         voters.push(process.node.id().name.to_string());
     }
     let mut builder = settings.ownership(&process.node);
-    if process.starts_alone {
+    if process.peers.are_absent() {
         builder = start_alone(builder);
     }
     if settings.cluster.non_voting {

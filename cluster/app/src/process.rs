@@ -14,9 +14,8 @@ pub(crate) struct Process {
     pub(crate) system: System,
     #[cfg(feature = "ownership")]
     pub(crate) node: umbel_cluster::Node,
-    /// True if no node that could link with this one was running at its start.
     #[cfg(feature = "ownership")]
-    pub(crate) starts_alone: bool,
+    pub(crate) peers: crate::node::Peers,
     #[cfg(all(feature = "database", feature = "ownership"))]
     pub(crate) members: Option<crate::members::Members>,
     pub(crate) folder: PathBuf,

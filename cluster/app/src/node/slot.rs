@@ -27,7 +27,7 @@ pub(super) struct Slot {
 
 /// The other running nodes of the folder.
 #[derive(Clone, Debug)]
-pub(super) struct Neighbours {
+pub(crate) struct Neighbours {
     folder: PathBuf,
     own: NodeName,
 }

@@ -66,9 +66,14 @@ fn leader_timeout(shared: &Shared) -> Duration {
     (shared.lease / 3).max(3 * HEARTBEAT)
 }
 
+fn heartbeat(shared: &Shared) -> Duration {
+    if has_dev_name(&shared.node) { DEVELOPMENT_HEARTBEAT } else { HEARTBEAT }
+}
+
 /// Returns when this node should claim the log. `last_write` is the stamp of a leader that is known to have ended.
 async fn wait_for_turn(shared: &Shared, client: &Client, last_write: Option<i64>) {
-    let (mut watch, mut pause) = (Watch::new(leader_timeout(shared)), Duration::ZERO);
+    let mut watch = Watch::new(leader_timeout(shared), heartbeat(shared));
+    let mut pause = Duration::ZERO;
     let mut leaders = shared.links.leader.subscribe();
     let (mut gone_leaders, mut gone) = (shared.links.gone_leader.subscribe(), None);
     loop {
@@ -159,11 +164,10 @@ async fn lead(shared: &Shared, client: &Client, has_resigned: &mut bool) -> Resu
         let is_due = shared.links.own().leaves() && has_successor(shared);
         is_due && !std::mem::replace(has_resigned, true)
     };
-    let heartbeat = if has_dev_name(&shared.node) { DEVELOPMENT_HEARTBEAT } else { HEARTBEAT };
     let log = Log::Shared(writer.clone());
     tokio::select! {
         biased;
-        ended = writer.run(pen, jobs, heartbeat, resigns) => ended,
+        ended = writer.run(pen, jobs, heartbeat(shared), resigns) => ended,
         () = leader::run(shared, &log) => Ok(()),
     }
 }

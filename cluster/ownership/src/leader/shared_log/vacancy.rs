@@ -9,7 +9,6 @@ use crate::holding::shared::Shared;
 use crate::predecessor::Lock;
 use crate::table::client::Client;
 use crate::table::packet::LeaderEpoch;
-use crate::table::roster::Leadership;
 
 /// Time by which a silent database can delay the end of a leader.
 const VACATE_WITHIN: Duration = Duration::from_millis(500);
@@ -17,12 +16,13 @@ const VACATE_WITHIN: Duration = Duration::from_millis(500);
 /// Marks the log as vacant, after this node has led it until its actors had stopped.
 pub(crate) async fn vacate(shared: &Shared, epoch: LeaderEpoch) {
     let Some(client) = &shared.log else { return };
-    let own = Leadership { node: shared.links.me.clone(), epoch };
     let attempts = async {
         // The leader's last write may still be on its way, and then fences the first attempt.
         while let Ok((stamp, Some(head))) = Head::read(shared, client).await
             && stamp == Some(head.stamp)
-            && head.is_of(&own)
+            && head.leader == shared.links.me.as_str()
+            // A successor with the same name may write no epoch.
+            && head.epoch == Some(epoch.number)
         {
             let mut pen = Pen::resume(shared, client, Head { is_vacant: true, ..head });
             if pen.touch().await.is_ok() {

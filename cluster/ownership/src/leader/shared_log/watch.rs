@@ -14,6 +14,8 @@ const RANKS: usize = 4;
 /// The things that a node has seen of the leader's writes.
 pub(super) struct Watch {
     leader_timeout: Duration,
+    /// The longest time between two writes of a leader.
+    heartbeat: Duration,
     stamp: Option<i64>,
     /// The time for which the stamp has stood still.
     still: Duration,
@@ -25,6 +27,8 @@ pub(super) struct Watch {
     abandoned: Option<i64>,
     /// True if the last write that this node has seen happen was that of a leader with followers.
     has_followers: bool,
+    /// The index of the last head that was not vacant. An older vacant head is from a backup, so a leader may still run.
+    led_index: u64,
 }
 
 /// The node that watches.
@@ -39,21 +43,24 @@ pub(super) struct Candidate {
 }
 
 impl Watch {
-    pub(super) fn new(leader_timeout: Duration) -> Self {
+    pub(super) fn new(leader_timeout: Duration, heartbeat: Duration) -> Self {
         Self {
             leader_timeout,
+            heartbeat,
             stamp: None,
             still: Duration::ZERO,
             invited: None,
             claims: 0,
             abandoned: None,
             has_followers: false,
+            led_index: 0,
         }
     }
 
     /// Begins anew after a failed read, because the leader needs its chance when the database returns.
     pub(super) fn reset(&mut self) {
-        *self = Self { has_followers: self.has_followers, ..Self::new(self.leader_timeout) };
+        let Self { leader_timeout, heartbeat, has_followers, led_index, .. } = *self;
+        *self = Self { has_followers, led_index, ..Self::new(leader_timeout, heartbeat) };
     }
 
     /// Returns whether a leader has written so recently that no candidate may replace it.
@@ -96,6 +103,9 @@ impl Watch {
         if let Some(head) = head.filter(|_| self.has_moved(stamp)) {
             self.has_followers = head.reach > 1;
         }
+        if let Some(head) = head.filter(|head| !head.is_vacant) {
+            self.led_index = head.index;
+        }
         if std::mem::replace(&mut self.stamp, stamp) == stamp {
             self.still += pause;
         } else {
@@ -104,7 +114,8 @@ impl Watch {
         }
         let grace = match head {
             None => stamp.is_none().then_some(Duration::ZERO),
-            Some(head) if head.is_vacant || head.index < candidate.index => Some(Duration::ZERO),
+            Some(head) if head.is_vacant && head.index >= self.led_index => Some(Duration::ZERO),
+            Some(head) if head.index < candidate.index => Some(Duration::ZERO),
             // The larger side of a partition gets the lead. Nodes notice a death at different times.
             Some(head) if head.reach < candidate.reach => {
                 Some(if candidate.has_leader { self.leader_timeout } else { Duration::ZERO })
@@ -112,7 +123,7 @@ impl Watch {
             Some(head) if self.abandoned == stamp => {
                 // Otherwise the leader may run with half of the nodes, or in a new incarnation, and will write again.
                 let is_most = candidate.reach < head.reach && 2 * candidate.reach > head.reach;
-                Some(if is_most { Duration::ZERO } else { 2 * HEARTBEAT })
+                Some(if is_most { Duration::ZERO } else { self.heartbeat + HEARTBEAT })
             }
             Some(_) => None,
         };

@@ -9,7 +9,7 @@ fn head(stamp: i64) -> Head {
 
 /// Returns the number of pauses after which a candidate with a timeout of eight claims the log.
 fn claims_after(candidate: &Candidate, seen: impl Fn(i64) -> (i64, Head)) -> Option<i64> {
-    let mut watch = Watch::new(8 * PAUSE);
+    let mut watch = Watch::new(8 * PAUSE, PAUSE);
     (0..100).find(|read| {
         let (stamp, head) = seen(*read);
         watch.observe(PAUSE, Some(stamp), Some(&head), candidate)
@@ -30,9 +30,29 @@ fn when_the_stamp_stands_still_the_candidates_claim_one_after_the_other() {
 
 #[test]
 fn a_log_that_is_new_vacant_or_behind_is_claimed_at_once() {
-    assert!(Watch::new(8 * PAUSE).observe(Duration::ZERO, None, None, &FIRST));
+    assert!(Watch::new(8 * PAUSE, PAUSE).observe(Duration::ZERO, None, None, &FIRST));
     assert_eq!(claims_after(&FIRST, |_| (1, Head { is_vacant: true, ..head(1) })), Some(0));
     assert_eq!(claims_after(&FIRST, |read| (read, Head { index: 6, ..head(read) })), Some(0));
+}
+
+#[test]
+fn a_vacant_head_from_a_backup_gives_the_running_leader_its_time() {
+    let waiting = Candidate { index: 0, reach: 0, has_leader: false, rank: 0 };
+    let after = |index| {
+        claims_after(&waiting, |read| match read {
+            0 => (1, head(1)),
+            _ => (2, Head { is_vacant: true, index, reach: 1, ..head(2) }),
+        })
+    };
+    assert_eq!([after(7), after(6)], [Some(1), Some(9)]);
+}
+
+#[test]
+fn a_suspected_leader_with_a_slower_heartbeat_gets_the_time_for_its_next_write() {
+    let (mut watch, candidate) =
+        (Watch::new(8 * PAUSE, 2 * PAUSE), Candidate { reach: 1, ..FIRST });
+    watch.suspect(&head(1));
+    assert_eq!((0..8).find(|_| watch.observe(PAUSE, Some(1), Some(&head(1)), &candidate)), Some(3));
 }
 
 #[test]
@@ -55,7 +75,7 @@ fn a_second_claimer_that_does_not_write_gets_twice_the_time() {
 #[test]
 fn the_log_of_a_suspected_leader_is_claimed_at_once_only_by_a_majority_and_never_after_a_write() {
     let after = |reach, stamp| {
-        let (mut watch, candidate) = (Watch::new(8 * PAUSE), Candidate { reach, ..FIRST });
+        let (mut watch, candidate) = (Watch::new(8 * PAUSE, PAUSE), Candidate { reach, ..FIRST });
         watch.suspect(&head(1));
         (0..8).find(|_| watch.observe(PAUSE, Some(stamp), Some(&head(stamp)), &candidate))
     };
