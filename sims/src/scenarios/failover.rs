@@ -12,6 +12,7 @@ use umbel_cluster::{Node, StartError};
 use umbel_cluster_durable::OnCluster;
 use umbel_durable::store::shard_of;
 use umbel_durable::{Actors, Durable, Failover, Failure, Options};
+use umbel_ownership::__private::record_sessions;
 use umbel_ownership::Ownership;
 
 use self::actors::{Effects, Job, Tally};
@@ -43,6 +44,8 @@ const BALANCE_MS: u64 = 12_700;
 struct Story {
     victim: usize,
     has_voters: bool,
+    /// True if nodes with a shared log record their sessions, as development nodes do and production nodes do not.
+    records_sessions: bool,
     /// True if the fault is so short that it must fail no call, even one without an id.
     is_brief: bool,
 }
@@ -59,7 +62,10 @@ pub(super) fn world(seed: u64) -> World {
     let node = if has_twin { NODES - 1 } else { chance.below(NODES + 2).saturating_sub(2) };
     let is_brief = matches!(seed % 20, 12 | 13 | 17 | 18);
     let ms = if is_brief { 2_000 } else { 7_000 };
-    let story = Story { victim: node, is_brief, has_voters: has_twin || seed.is_multiple_of(2) };
+    let has_voters = has_twin || seed.is_multiple_of(2);
+    // These are half of the seeds with a shared log and a kill.
+    let records_sessions = matches!(seed % 20, 1 | 5);
+    let story = Story { victim: node, has_voters, records_sessions, is_brief };
     let (fault, pause_max_ms) = match seed % 5 {
         0 => (Some(Fault::Kill { node, down_ms: 7_000 }), 1_500),
         1 => (Some(Fault::Kill { node, down_ms: 1 + chance.below(300) as u64 }), 2_500),
@@ -169,6 +175,9 @@ async fn work(host: &Host, node: &Node, story: Story) {
         }
         if !story.has_voters {
             builder = builder.shared_log(database.log());
+        }
+        if story.records_sessions {
+            builder = record_sessions(builder, host.storage());
         }
         database.durables::<OnCluster>(&builder.start().await?).await
     };

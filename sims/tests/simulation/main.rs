@@ -54,6 +54,8 @@ mod presence;
 mod programs;
 mod quorum;
 mod regressions;
+#[cfg(feature = "command")]
+mod restarts;
 #[cfg(all(feature = "command", feature = "live"))]
 mod scenarios_on_postgres;
 #[cfg(feature = "app")]

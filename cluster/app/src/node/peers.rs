@@ -33,3 +33,6 @@ impl Peers {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

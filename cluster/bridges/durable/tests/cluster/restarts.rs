@@ -3,15 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 use tokio::time::{Instant, sleep};
-use umbel::Node;
 use umbel::cluster::{Identity, MemoryNetwork};
 use umbel::durable::store::Read;
 use umbel::durable::{MemoryStore, Store, StoreLog};
-use umbel::ownership::{Ownership, StartError};
+use umbel::ownership::{Ownership, SharedLog, StartError};
+use umbel::{Node, System};
 use umbel_actors::storage::DirStorage;
-use umbel_ownership::__private::{record_sessions, start_alone};
+use umbel_ownership::__private::{Found, LogError, Write, record_sessions, start_alone};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -62,6 +65,59 @@ async fn a_node_that_is_alone_answers_at_once_at_its_first_start_and_after_a_lea
         assert!(waited < AT_ONCE, "{waited:?}");
         assert!(node.leave(30 * SECOND).await.is_clean());
     }
+}
+
+/// A log that a successor takes as soon as the system has stopped. It has the leader's name, and writes no epoch.
+#[derive(Debug)]
+struct Overtaken(StoreLog, System);
+
+const SUCCESSORS_STAMP: i64 = 7;
+
+async fn head(log: &StoreLog) -> Value {
+    let found = log.read(&["head".into()]).await.unwrap();
+    serde_json::from_str(found.records[0].as_ref().unwrap()).unwrap()
+}
+
+impl SharedLog for Overtaken {
+    fn attach(&self, is_dev: bool) -> Result<(), String> {
+        self.0.attach(is_dev)
+    }
+
+    fn claim(&self, stamp: i64) -> BoxFuture<'_, Result<(), LogError>> {
+        self.0.claim(stamp)
+    }
+
+    fn read<'a>(&'a self, keys: &'a [Arc<str>]) -> BoxFuture<'a, Result<Found, LogError>> {
+        Box::pin(async move {
+            if self.1.stopped().now_or_never().is_some() {
+                let mut head = head(&self.0).await;
+                let old = head["stamp"].as_i64().unwrap();
+                head["stamp"] = SUCCESSORS_STAMP.into();
+                head.as_object_mut().unwrap().remove("epoch");
+                let records = vec![("head".into(), head.to_string().into())];
+                self.0.write(&Write { old, new: SUCCESSORS_STAMP, records }).await?;
+            }
+            self.0.read(keys).await
+        })
+    }
+
+    fn write<'a>(&'a self, write: &'a Write) -> BoxFuture<'a, Result<(), LogError>> {
+        self.0.write(write)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_leaves_does_not_vacate_the_head_of_a_namesake_without_an_epoch() {
+    let store = MemoryStore::new();
+    let identity = Identity::new("shop".parse().unwrap(), "a".parse().unwrap());
+    let node = Node::builder().transport(MemoryNetwork::new().transport(identity));
+    let node = node.start().await.unwrap();
+    let log = Overtaken(StoreLog::new(store.clone()), node.system().clone());
+    let _owned = Ownership::builder(&node).shared_log(log).start().await.unwrap();
+    assert!(node.leave(30 * SECOND).await.is_clean());
+    sleep(SECOND).await;
+    let head = head(&StoreLog::new(store)).await;
+    assert!(head["stamp"] == SUCCESSORS_STAMP && head["is_vacant"] == false, "{head}");
 }
 
 #[cfg(target_os = "linux")]
