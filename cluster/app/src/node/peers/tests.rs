@@ -52,7 +52,8 @@ async fn a_development_node_is_alone_only_while_no_neighbour_runs() {
 
 #[tokio::test(start_paused = true)]
 async fn a_development_node_with_a_fixed_port_an_advertised_address_or_a_seed_is_never_alone() {
-    let changes: [(_, fn(NodeBuilder) -> NodeBuilder); 3] = [
+    type Change = fn(NodeBuilder) -> NodeBuilder;
+    let changes: [(_, Change); 3] = [
         ("listen", |it| it.listen(ADDRESS)),
         ("advertise", |it| it.advertise(ADDRESS)),
         ("join", |it| it.join([ADDRESS])),
