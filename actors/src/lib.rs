@@ -45,6 +45,21 @@
 //! - [`codec`] and [`wire`] are the interface to `umbel-cluster`.
 //!
 //! [ractor]: ractor
+//!
+//! # Invariants
+//! - The modules `runtime` and `error` import no other module. The others may import each other.
+//! - An address's slot holds an incarnation from the first line of its start hook to its last `Drop`.
+//!   Watchers learn of the end only after that.
+//! - One atomic step decides whether a request was taken or refused, so a refused request is never handled.
+//! - Actors are identified by the system's own ids. ractor's `ActorId` is unique only within a process.
+//! - One context, in `lifecycle::current`, says whose code is running. The host of a hook, a task or an entity
+//!   enters it for each poll. Fencing, the order of messages, timers and feeds read it.
+//! - A feed of a failed actor never looks complete. The `Origin` of an incarnation is therefore closed before its
+//!   state is dropped. A feed that ends also waits for the running polls, because one of them may be failing.
+//! - An error's type states its `ErrorClass`. The caller's end of a call reads the class from the value, so it
+//!   needs no encoding. The guesses about other types are in `methods::guess`, and never change.
+//! - The fingerprint of a method call depends only on the name of its interface. A call that a node cannot
+//!   decode never reaches a mailbox.
 
 extern crate self as umbel_actors;
 

@@ -67,6 +67,15 @@
 //! error with the cause, at its deadline at the latest. A node that was restarted is a new
 //! [incarnation](Incarnation), and addresses of actors on the old one stay invalid. An address
 //! that [follows a name](Node::follow) finds the actors of the new one.
+//!
+//! # Invariants
+//! - A `Transport` returns only streams whose peer is authenticated. `TcpTransport` has no plaintext mode.
+//! - No task of a node outlives its coordinator, even if that is killed.
+//! - The coordinator's work for one message or link does not grow with the number of topics.
+//! - On the data lane, there is no task or queue between a caller and the link's outbox, nor between the link's
+//!   reader and a mailbox. The exception is a publication for many subscribers, or for one with a full queue.
+//!   It waits for one task that all topics share.
+//! - For presence, a node sends only its own members of a room. A peer keeps them only as long as that link lasts.
 
 mod acceptor;
 mod builder;

@@ -52,6 +52,13 @@
 //! Everything that is iterated is ordered. Counters of the process (tasks, threads, ractor's actors) are in no
 //! trace.
 
+// For maintainers: `kernel` gives each process its threads, sockets and file locks, and `ambient` has the `unsafe`
+// code that replaces functions of libc. `sqlite` hooks into SQLite, and `postgres` runs a real PostgreSQL in step
+// with a world.
+//
+// Invariant: only simulated threads get time, random numbers, threads and sockets from the simulation. All other
+// threads of the same process get them from the operating system.
+
 #![cfg_attr(
     not(all(
         target_os = "linux",

@@ -49,6 +49,11 @@
 //! 5. `control` owns the supervision tree, and replaces the `setup` at a reload.
 //! 6. `builder` puts the parts together, and returns [`Agents`].
 
+// Invariants:
+// - A tool needs a `Permit`, which only `enforcer` creates.
+// - The journal names the sandbox of each command. If that sandbox lacks the earlier files, the model and the
+//   caller are notified. `sandboxing` finds an agent's sandbox on any node.
+
 mod agent;
 mod agents;
 mod approval;

@@ -32,6 +32,24 @@
 //! | [`Options`] | concurrency, attempts and resources |
 //! | [`Durable`] | an actor with a message type of its own, and changes of the stored state |
 //! | [`store`] | the interface of a database |
+//!
+//! # Invariants
+//! Each kind has one worker on a node. The keys of a kind are divided into shards, and a worker *claims* a shard
+//! in the store before it runs its actors. A claim or a commit gives the shard a new *stamp*, and the store
+//! refuses a commit that expects another one.
+//!
+//! - The store keeps a former holder from committing. Ownership only says which node should claim a shard, so no
+//!   guarantee rests on a lease or a clock.
+//! - An answer or an error leaves only after the store has confirmed the stamp under which its turn ran.
+//! - A shard is in at most one claim, commit or read of mail at a time. A worker sends a commit again until its
+//!   outcome is known.
+//! - A worker has at most one read of states and receipts in progress. That read may overlap commits, and accepts
+//!   their old and new stamps.
+//! - A turn gets an already decoded state only if its kind declares `SHARES_STATE`. That value is the one that the
+//!   turn's stored text decodes to. A write never gets a value that a handler has had.
+//! - Umbel's stores read a key's events from one snapshot, together with the head and the floor of its shard.
+//! - Release 0.1.1 keeps some facts as marks within messages and errors. Only `compat` knows those marks, here and
+//!   in `umbel-durable-sql`. A new fact gets a column, or an extension of the request.
 
 mod actors;
 mod catch_up;

@@ -81,6 +81,8 @@
 //! [`Traces`](umbel_actors::Traces), both spans belong to one trace, even if the service runs on
 //! another node.
 
+// Invariant: a service gets no requests before its first health check has passed.
+
 mod call;
 mod callers;
 mod chain;

@@ -16,6 +16,14 @@
 //!
 //! The page `docs/guides/applications.md` in the repository describes the deployments and their settings.
 
+// For maintainers: `settings` chooses the deployment, and `register` lists the parts that a module can own. The
+// application's own parts form its first module. `node::settings` applies the settings of the node. With a secret,
+// `node::replica` chooses its name and address, and `certs::secret` of `umbel-cluster` derives its credentials.
+//
+// Invariants:
+// - The `catalog` never refuses a version that has started before, and reads no state of an actor.
+// - An application shuts down through `Node::leave` or `System::shutdown`, as any other program does.
+
 #[cfg(feature = "agents")]
 mod agents;
 mod app;

@@ -25,6 +25,9 @@
 //!
 //! A program that handles the signals itself uses the parts: [`Probes`] and [`CertificateWatch`].
 
+// For maintainers: the settings of an `App` and of `umbel node` both become a `HostBuilder`, which `process` starts
+// and ends. `readiness` has the reasons why a node is unready, for the probes and for an application's `/readyz`.
+
 mod error;
 mod files;
 mod host;

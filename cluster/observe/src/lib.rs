@@ -8,6 +8,11 @@
 //! No message of an application passes through this crate, except the stored mail and states of durable actors on
 //! a node that allows [`Permission::Messages`] or [`Permission::States`], and the calls of agents on one that allows
 //! [`Permission::Approvals`].
+//!
+//! # Invariants
+//! - The observer's memory and each answer have a fixed bound, and all viewers share one collection a second.
+//! - An ownership gives the observer plain readings, and records no metrics itself. Durable actors give it
+//!   readings through a `DurableView`, so neither crate imports the other.
 
 mod actors;
 mod approvals;

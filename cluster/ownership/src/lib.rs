@@ -38,6 +38,37 @@
 //! go directly to the holder. A node that reaches no majority stops its owned actors before they start
 //! elsewhere. The page `docs/guides/ownership.md` of the repository has the guarantees and the failures.
 
+// Invariants. The pages `leases.md`, `failover.md` and `belonging.md` in `docs/internals` have the arguments.
+//
+// Layers:
+// - Each of `log`, `table`, `holding` and `entities` imports only the layers before it.
+// - Only `log::quorum` uses openraft, and everything that a voter promises is on its disk first. openraft 0.9 has
+//   no Pre-Vote and no transfer of the lead, so that module adds both, with packets that every release knows.
+//
+// Leases and leaders:
+// - A node's lease ends before any leader expires its session. No hook of an owned actor is polled after that,
+//   until a leader has confirmed the same session again.
+// - Evidence of a failure ends no session. It starts elections, and moves only the shards that their holder has
+//   declared as revocable. Only those run without a lease.
+// - A node with a shared log takes its table only from a leader whose write it has read in its own database.
+//   While that database is away, it also follows a leader that it knows as a member.
+// - Messages never pass through the voters. Each is for one epoch, so a stale copy of the table does no harm.
+//
+// Leaving:
+// - The leader lets a node leave only between two changes of the voters, so no change counts on that node.
+// - A node that leaves stops sending before it closes its session, because no move waits for its messages
+//   after that.
+//
+// Entities:
+// - Only `idle` delivers a message by its type. Queues, timers and moves see keys, messages and states as trait
+//   objects.
+// - A worker never waits. It polls a turn once, and gives a pending turn a task of its own. Senders wait on their
+//   own node, and only for the key whose queue is full. After a turn that computes for long, an entity goes
+//   behind the messages in the worker's mailbox.
+// - An entity runs on one node at a time. It may finish a turn after its shard has moved, but only while the next
+//   holder lends it its own lease. That holder starts the entity only afterwards. The leader moves no shard
+//   during such a loan, because the turn may be waiting for that shard.
+
 mod balancing;
 mod builder;
 mod clean_up;

@@ -42,9 +42,13 @@
 //! # Ok::<(), umbel_protocol::PeersConfigError>(())
 //! ```
 //!
-//! **Invariants.** No message from a peer can make this code panic, hang or exceed its stated limits.
-//! All iteration is ordered, so the same inputs give the same outputs, in the same order, on every
-//! machine.
+//! # Invariants
+//! - No message from a peer can make this code panic, hang or exceed its stated limits.
+//! - All iteration is ordered, so the same inputs give the same outputs, in the same order, on every
+//!   machine.
+//! - The manifest has no dependency that could provide I/O, a clock or random numbers.
+//! - Only a node's own certificate proves a later incarnation of it. Any member can report that an
+//!   incarnation has ended.
 
 mod control;
 mod endpoint;

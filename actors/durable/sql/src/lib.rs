@@ -9,6 +9,11 @@
 //!
 //! Both databases get lists as JSON, so the number of statements does not depend on the number of rows. The values
 //! of a commit follow in one further argument, and are not escaped.
+//!
+//! # Invariants
+//! - The store keeps no state in a session of the database, so a paused node holds no lock.
+//! - The store enforces the deadline of `Database::run` by itself, so that each call takes one round trip.
+//! - A new stored fact gets a step in `schema`.
 
 mod additions;
 mod arguments;

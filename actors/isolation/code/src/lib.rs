@@ -31,6 +31,8 @@
 //!
 //! The manual is `docs/guides/code.md` in the repository.
 
+// Invariant: the application bounds all that it reads from a worker.
+
 #![cfg(target_os = "linux")]
 
 mod backend;

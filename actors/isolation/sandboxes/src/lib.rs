@@ -38,6 +38,12 @@
 //!
 //! The manual is `docs/guides/sandboxes.md` in the repository. On other systems than Linux this crate is empty.
 
+// Invariants:
+// - The application bounds all that it reads from a sandbox. At every level of isolation, the commands and
+//   connections of a sandbox share two pipes to its init process.
+// - The state directory has a sandbox's image only while the sandbox has no newer state. A crash can therefore
+//   lose a running sandbox, but never brings back outdated files.
+
 #![cfg(target_os = "linux")]
 
 mod access;

@@ -24,6 +24,10 @@
 //! [`encode`] applies the same limits. So a message that the receiver would reject is an error for
 //! the sender, which can react to it.
 
+// For maintainers: `choice` selects the form of a message, and the key of an entity always travels by position.
+// `comparison` finds out whether a value changes when its own type reads it. Messages, the states of moving
+// entities and durable actors all use it.
+
 mod bytes;
 mod choice;
 mod comparison;

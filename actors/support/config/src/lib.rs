@@ -26,6 +26,9 @@
 //! parse the text into a [`Tree`], and `environment` does the same with variables. A tree keeps
 //! values as they were written, and the requested type decides how they are read: `12345678` is a
 //! text for a `String` and a number for a `u64`.
+//!
+//! # Invariants
+//! - No error repeats a value of the configuration, because that value may be a secret in the wrong place.
 
 mod duration;
 mod environment;

@@ -107,6 +107,12 @@
 //! * On SQLite, the statement is never cancelled. It keeps its connection until it has finished,
 //!   and the write lock if it writes. Limit its work by `LIMIT` or by a key.
 
+// Invariants:
+// - The suite in `tests/database/suite` passes on SQLite and on PostgreSQL. The API that they share has no
+//   feature of only one of them.
+// - The settings of a transaction end with it.
+// - No error or log line contains the password of a URL.
+
 mod database;
 mod driver;
 mod driver_error;

@@ -1,5 +1,9 @@
 //! The macros of Umbel: the attribute `actor`, which `umbel` re-exports and documents, the derive
 //! `Message`, the attribute `simulation`, and `DebugAsDisplay` for the errors of its crates.
+//!
+//! # Invariants
+//! - The attribute `actor` generates no logic, only implementations of traits that pass calls on. The one exception
+//!   is the call that finds the error in an answer, which `methods::inspection` of `umbel-actors` explains.
 
 mod actor;
 mod caller;

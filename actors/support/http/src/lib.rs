@@ -88,6 +88,12 @@
 //! Clients cannot create labels: `prefix` is `none` if no router matches, and `method` is `other`
 //! for non-standard methods. Each request is also logged with [`tracing`], at debug level.
 
+// Invariants:
+// - A router is dropped outside the lock of the routing table, because it may own other mounted routers.
+// - A reader of a feed that has a connection of its own holds no permit of the limit `connections`. In HTTP/1,
+//   a reader of server-sent events leaves hyper after the headers, which frees hyper's buffers.
+// - `feeds` states the invariant of the ids from which a client resumes.
+
 mod bearer;
 mod connection;
 mod deadline;

@@ -56,6 +56,8 @@
 //! Trace ids come from the operating system's random number generator, and timestamps from the wall
 //! clock. The simulation controls neither.
 
+// Invariant: code that ends a span never waits, whatever the collector does.
+
 mod bridge;
 mod builder;
 mod certificates;

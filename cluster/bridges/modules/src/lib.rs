@@ -36,6 +36,10 @@
 //! The same modules can run in one process or in several. Their services are found in the cluster's
 //! registry (see [`ClusterDirectory`]). Their events are published to its topics (see
 //! [`ClusterEvents`]), once to each node that has a subscriber.
+//!
+//! # Invariants
+//! - Module events hold no credit of a link. A publisher instead asks each subscribing node for room, at least once
+//!   in 512 events.
 
 #![cfg(feature = "modules")]
 

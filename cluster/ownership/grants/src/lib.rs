@@ -18,6 +18,13 @@
 //! Nor does a gap between two leases of one session, in which the node keeps its actors frozen.
 //!
 //! Times are durations since any fixed moment of the caller's monotonic clock.
+//!
+//! # Invariants
+//! - A new command or field of the table needs a new format, as `docs/internals/table-formats.md` describes. Each
+//!   record and packet has the highest version of its contents, so an older node refuses what it would misread.
+//! - Formats 1 and 2 keep some facts in reserved names. Only `compat` reads and writes those names.
+//! - Only the leader decides that a node which cannot serve gives way, and one node always stays. `fitness` has
+//!   that decision.
 
 mod bytes;
 mod command;
