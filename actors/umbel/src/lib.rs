@@ -1,117 +1,95 @@
-//! Actors under supervision trees, on one machine or on a cluster.
+//! Actors that are supervised, keep their state through a crash, and run on any node of a cluster.
 //!
-//! ```
-//! use umbel::{System, tokio};
-//!
-//! struct Greeter(u64);
-//!
-//! #[umbel::actor]
-//! impl Greeter {
-//!     pub fn hello(&mut self, name: String) -> String {
-//!         self.0 += 1;
-//!         format!("hello {name}, you are #{}", self.0)
-//!     }
-//! }
-//!
-//! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let greeter = GreeterRef::start(&System::new("hello"), Greeter(0)).await?;
-//!     println!("{}", greeter.hello("Ada".into()).await?); // hello Ada, you are #1
-//!     Ok(())
-//! }
-//! ```
-//!
-//! # Where to start
-//! | start here | for |
-//! |---|---|
-//! | [`#[actor]`](actor) | writing an actor: its state is `self`, and its methods are its messages |
-//! | [`Call`](methods::Call), [`Error`](methods::Error) | calling an actor through its handle |
-//! | [`Context`] | watches, streams, slow work and children |
-//! | [`System`] | starting actors; their names, topics and shutdown |
-//! | [`Address`] | watching and ending an actor |
-//! | [`Actor`], [`Reply`] | writing an actor with a message enum by hand |
-//! | [`Supervisor`], [`ChildSpec`] | restarting actors after a crash |
-//! | [`Topic`] | publish and subscribe |
-#![cfg_attr(
-    feature = "app",
-    doc = "| [`App`] | a whole application: its settings, its start and its end |"
-)]
-#![cfg_attr(
-    feature = "cluster",
-    doc = "| [`Node`] | joining a cluster, and finding actors on its nodes |"
-)]
-//!
-//! # An application
-//! With the features `app`, `durable` and `http`, this program serves a counter that survives a crash. With `ownership`
-//! too, several of its processes form a cluster. The page `docs/guides/web.md` in the repository adds logins, settings,
-//! errors and tests.
+//! This program serves a counter that survives a kill. It needs the features `app`, `durable`, `http` and `ownership`.
 //!
 //! ```no_run
 //! # #[cfg(all(feature = "app", feature = "durable", feature = "http"))] mod example {
+//! use umbel::app::{AppBuilder, AppError};
 //! use umbel::http::axum::{Router, extract::State, routing::post};
-//! use umbel::http::{IdempotencyKey, Problem};
-//! use umbel::{App, app::AppError, tokio};
+//! use umbel::{App, http::Problem, tokio};
 //!
 //! #[derive(Default, serde::Serialize, serde::Deserialize)]
-//! struct Counter(u64);
+//! struct Counter {
+//!     count: u64,
+//! }
 //!
 //! #[umbel::actor(durable)]
 //! impl Counter {
 //!     pub fn add(&mut self, step: u64) -> u64 {
-//!         self.0 += step;
-//!         self.0
+//!         self.count += step;
+//!         self.count
 //!     }
 //! }
 //!
-//! // A request that is repeated with the same key counts once.
-//! async fn visit(app: State<App>, key: IdempotencyKey) -> Result<String, Problem> {
-//!     Ok(app.get::<Counter>("visits").add(1).once(key).await?.to_string())
+//! async fn visit(app: State<App>, id: String) -> Result<String, Problem> {
+//!     let count = app.get::<Counter>("visits").add(1).once(id).await?;
+//!     Ok(format!("{count}\n"))
+//! }
+//!
+//! fn counter() -> AppBuilder {
+//!     App::builder("counter").durable::<Counter>().routes(Router::new().route("/", post(visit)))
 //! }
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), AppError> {
-//!     let routes = Router::new().route("/", post(visit));
-//!     App::builder("counter").durable::<Counter>().routes(routes).run().await
+//!     counter().run().await
 //! }
 //! # }
 //! # fn main() {}
 //! ```
 //!
-//! # Features
-//! No feature is enabled by default. Each adds a module of the same name:
+//! Start it in three terminals, and the processes form a cluster. [`App`] starts and stops all parts of a program, and
+//! [`AppBuilder`](app::AppBuilder) lists what you can add to it. The manual is the folder `docs` of the repository.
 //!
-//! | feature | adds |
-//! |---|---|
-//! | `app` | a whole application with one start and one end, whose settings make it one process or a cluster |
-//! | `cluster` | nodes that reach each other's actors over mutual TLS, with a registry and topics |
-//! | `ownership` | singletons, unique names, remote spawn and sharded entities, each on one node at a time |
-//! | `durable` | actors whose state, messages and reminders commit together, in SQLite or PostgreSQL; with `ownership`, on a cluster |
-//! | `hosting` | a node as a process under Kubernetes or systemd: probes, metrics, renewed certificates and signals |
-//! | `services` | typed methods behind a queue and workers, called by name, with retries and middleware |
-//! | `modules` | parts of a program that are loaded, reloaded and unloaded while the others run |
-//! | `http` | an HTTP server whose routes can change while it runs |
-//! | `database` | SQLite and PostgreSQL, with migrations for each module |
-//! | `code` | untrusted JavaScript, TypeScript and Python in isolated processes, on Linux |
-//! | `sandboxes` | sandboxes for untrusted programs, with warm pools and hibernation, on Linux |
-//! | `telemetry` | traces for OpenTelemetry |
-//! | `ractor-cluster` | programs written for ractor_cluster, on the links of nodes |
-//! | `agents` | agents with tools, budgets, policies and an audit trail |
-//! | `models`, `model-server` | a client for OpenAI-compatible servers; a scripted server for tests |
-//! | `providers` | clients for the own APIs of Anthropic, Gemini and OpenAI |
-//! | `mcp`, `memory`, `cedar` | for agents: tools of MCP servers; notes and sessions in a database; Cedar policies |
-//! | `qdrant` | the vectors of agents' notes in Qdrant |
-//! | `mcp-server` | methods of services and kinds of agents as tools for MCP clients |
-//! | `cluster-agents` | agents that live once in a cluster |
+//! # How do I write an actor?
+//! Put [`#[actor]`](actor) above an `impl`. The actor's state is `self`, and each `pub` method is a message. The actor runs one
+//! method at a time, so it needs no lock. For `Counter`, the attribute generates the handle `CounterRef`.
 //!
-//! The examples in this documentation need `umbel` with the features of the modules that they name. A program that
-//! derives `Serialize`, `Deserialize` or `JsonSchema` also depends on `serde` or `schemars`, because those derives
-//! refer to their own crates. Other crates whose types Umbel takes or returns are exported in the versions that it
-//! uses, for example [`tokio`], `http::axum`, `services::serde_json` and `database::sqlx`.
+//! With the option `durable`, there is one actor for each key, and [`App::get`] returns its handle. Each call commits the state to
+//! SQLite or PostgreSQL. Without that option, the state is in memory.
 //!
-//! The package `umbel-sims` runs the same program in a deterministic simulation. It is a dependency of tests only,
-//! since it replaces the clock and the random numbers of the programs that link it.
+//! # How do I call it, and what if that fails?
+//! A method of the handle returns a [`Call`](methods::Call). Await it for the answer, or `tell` it and go on. Its
+//! [`Error`](methods::Error) says whether the method has run. A call to a durable actor is safe to repeat if `once` gives it an id.
 //!
-//! # A supervised actor, a timer and a topic
+//! In an HTTP handler, `?` turns that error into a [`Problem`](http::Problem) with the right status. Routes, extractors and
+//! middleware are those of axum: see [`http`].
+//!
+//! # How do I run a job, or do something later?
+//! A durable method can take a [`Turn`](durable::Turn). Its messages, reminders and events commit together with the state.
+//!
+//! ```no_run
+//! # #[cfg(feature = "durable")] mod example {
+//! use std::time::Duration;
+//! use umbel::durable::{Turn, When};
+//!
+//! #[derive(Default, serde::Serialize, serde::Deserialize)]
+//! struct Trial {
+//!     is_open: bool,
+//! }
+//!
+//! #[umbel::actor(durable)]
+//! impl Trial {
+//!     pub fn open(&mut self, turn: &mut Turn<Self>) {
+//!         self.is_open = true;
+//!         turn.remind("end", When::After(Duration::from_secs(30 * 24 * 3600)), turn.me().close());
+//!     }
+//!
+//!     pub fn close(&mut self) {
+//!         self.is_open = false;
+//!     }
+//! }
+//! # }
+//! # fn main() {}
+//! ```
+//!
+//! # How do I list or search many actors?
+//! A method records events with [`Turn::record`](durable::Turn::record). A [projection](app::AppBuilder::projection) applies each
+//! event once to tables of your own, which you query through [`App::database`]. To show changes in a browser, see [`live`].
+//!
+//! # What happens when an actor panics?
+//! A durable actor loses that one call, and keeps its committed state. An actor in memory stops, and its [`Supervisor`] starts
+//! another, with the [strategies](Strategy) of Erlang/OTP. This program needs no feature, node or database:
 //!
 //! ```
 //! use std::time::Duration;
@@ -146,15 +124,15 @@
 //! }
 //! ```
 //!
-//! # Two nodes
-//! With the feature `cluster`, actors on different nodes find each other by name and have the same handles as on
-//! one machine. The option `remote` lets calls cross nodes. Their arguments and answers are serde types.
+//! # How do I reach an actor on another node?
+//! Durable actors spread over the nodes by themselves. An actor in memory needs the option `remote`, and a name in the registry.
+//! The registry checks its health, and callers find only healthy actors.
 //!
 //! ```no_run
-//! # #[cfg(feature = "cluster")] mod example {
-//! use umbel::{Node, Signal};
+//! # #[cfg(all(feature = "app", feature = "ownership"))] mod example {
+//! use umbel::{App, app::AppBuilder};
 //!
-//! # type Done = Result<(), Box<dyn std::error::Error>>;
+//! #[derive(Default)]
 //! struct Greeter(u64);
 //!
 //! #[umbel::actor(remote)]
@@ -165,30 +143,74 @@
 //!     }
 //! }
 //!
-//! async fn one_process() -> Done {
-//!     let node = Node::dev("a").listen("127.0.0.1:7401").start().await?;
-//!     let greeter = GreeterRef::start(node.system(), Greeter(0)).await?;
-//!     greeter.register(&node, "greeter").await?;
-//!     Signal::next().await?; // Ctrl-C, SIGTERM or SIGHUP
-//!     node.leave(std::time::Duration::from_secs(10)).await;
-//!     Ok(())
+//! fn greetings() -> AppBuilder {
+//!     App::builder("greetings").registered("greeter", Greeter::default)
 //! }
 //!
-//! async fn another() -> Done {
-//!     let node = Node::dev("b").join(["127.0.0.1:7401"]).start().await?;
-//!     let greeter = GreeterRef::follow(&node, "greeter");
-//!     println!("{}", greeter.hello("Ada".into()).await?);
-//!     Ok(())
+//! async fn greet(app: &App) -> Result<String, Box<dyn std::error::Error>> {
+//!     Ok(GreeterRef::follow(app.node(), "greeter").hello("Ada".into()).await?)
 //! }
 //! # }
 //! # fn main() {}
 //! ```
 //!
-//! # ractor
-//! Supervisors are actors of [ractor]. Programs that know ractor can implement its trait
-//! [`ractor::Actor`] and start such actors by [`System::spawn`]. Their messages derive [`Message`], too: Umbel switches
-//! on ractor's feature `cluster`, without which ractor would take any type as a message. The page `docs/guides/from-ractor.md` in
-//! the repository has an example, and compares the two traits.
+//! [`cluster`] also has topics for all nodes. For one actor in the whole cluster, or one for each key, see [`ownership`].
+//!
+//! # How do I test it?
+//! [`isolated`](app::AppBuilder::isolated) starts the whole application in a test, with a folder and ports of its own. The package
+//! `umbel-sims` runs it on simulated machines, under crashes and network faults that a seed replays. Make that package a
+//! dependency of tests only, because it replaces the clock and the random numbers of the programs that link it.
+//!
+//! # What else is there?
+//! [`services`] answer requests in parallel, with retries and middleware. [`modules`] are parts of a large program that reload
+//! separately. [`agents`] let a language model use tools. [`code`] and [`sandboxes`] run untrusted programs.
+//!
+//! These pages show the names that most programs need. **[`advanced`] has all names**, such as those for a program without an `App`.
+//!
+//! # Which features do I need?
+//! No feature is enabled by default.
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `app` | a whole application with one start and one end, whose settings make it one process or a cluster |
+//! | `cluster` | nodes that reach each other's actors over mutual TLS, with a registry and topics |
+//! | `ownership` | singletons, unique names, remote spawn and sharded entities, each on one node at a time |
+//! | `durable` | actors whose state, messages and reminders commit together, in SQLite or PostgreSQL; with `ownership`, on a cluster |
+//! | `hosting` | a node as a process under Kubernetes or systemd: probes, metrics, renewed certificates and signals |
+//! | `services` | typed methods behind a queue and workers, called by name, with retries and middleware |
+//! | `modules` | parts of a program that are loaded, reloaded and unloaded while the others run |
+//! | `http` | an HTTP server whose routes can change while it runs |
+//! | `database` | SQLite and PostgreSQL, with migrations for each module |
+//! | `code` | untrusted JavaScript, TypeScript and Python in isolated processes, on Linux |
+//! | `sandboxes` | sandboxes for untrusted programs, with warm pools and hibernation, on Linux |
+//! | `telemetry` | traces for OpenTelemetry |
+//! | `ractor-cluster` | programs written for ractor_cluster, on the links of nodes |
+//! | `agents` | agents with tools, budgets, policies and an audit trail |
+//! | `models`, `model-server` | a client for OpenAI-compatible servers; a scripted server for tests |
+//! | `providers` | clients for the own APIs of Anthropic, Gemini and OpenAI |
+//! | `mcp`, `memory`, `cedar` | for agents: tools of MCP servers; notes and sessions in a database; Cedar policies |
+//! | `qdrant` | the vectors of agents' notes in Qdrant |
+//! | `mcp-server` | methods of services and kinds of agents as tools for MCP clients |
+//! | `cluster-agents` | agents that live once in a cluster |
+//!
+//! The examples in this documentation need `umbel` with the features of the modules that they name. A program that
+//! derives `Serialize`, `Deserialize` or `JsonSchema` also depends on `serde` or `schemars`, because those derives
+//! refer to their own crates. Other crates whose types Umbel takes or returns are exported in the versions that it
+//! uses, for example [`tokio`], `http::axum`, `services::serde_json` and `database::sqlx`.
+
+// The front page links to the modules of all features.
+#![cfg_attr(
+    not(all(
+        feature = "agents",
+        feature = "app",
+        feature = "code",
+        feature = "durable",
+        feature = "http",
+        feature = "ownership",
+        feature = "sandboxes",
+    )),
+    allow(rustdoc::broken_intra_doc_links)
+)]
 
 // The code that `#[umbel::actor]` generates names this crate.
 #[cfg(test)]
@@ -196,20 +218,86 @@ extern crate self as umbel;
 
 #[doc(hidden)]
 pub mod __private;
-pub mod methods;
-
-pub use self::actors::{
-    Actor, ActorResult, Address, AskError, Backoff, ChildSpec, Context, Exit, Message, Probe,
-    Recipient, Reply, Restart, Signal, SpawnError, Strategy, Subscription, Supervisor,
-    SupervisorRef, System, TellError, Timer, Topic, ractor, supervision,
-};
-#[cfg(feature = "app")]
-pub use self::app::App;
+// rustdoc links to the last page of an item, so this module stands before those that show a part of it.
+pub mod advanced;
+#[cfg(feature = "agents")]
+pub mod agents;
 #[cfg(feature = "cluster")]
-pub use self::cluster::Node;
+pub mod cluster;
+#[cfg(feature = "database")]
+pub mod database;
+#[cfg(feature = "durable")]
+pub mod durable;
+#[cfg(feature = "http")]
+pub mod http;
+pub mod methods;
+#[cfg(feature = "modules")]
+pub mod modules;
+#[cfg(feature = "ownership")]
+pub mod ownership;
+#[cfg(feature = "services")]
+pub mod services;
+
+#[doc(inline)]
+pub use self::advanced::actors::{
+    ActorResult, Address, Backoff, ChildSpec, Context, Message, Reply, Restart, Strategy,
+    Subscription, Supervisor, System, Topic,
+};
+#[cfg(feature = "cluster")]
+#[doc(inline)]
+pub use self::advanced::cluster::Node;
+#[cfg(feature = "app")]
+#[doc(inline)]
+pub use self::app::App;
 pub use tokio;
 #[doc(inline)]
 pub use umbel_actors::live;
+#[cfg(feature = "app")]
+#[doc(inline)]
+pub use umbel_app as app;
+#[cfg(feature = "code")]
+#[doc(inline)]
+pub use umbel_code as code;
+#[cfg(feature = "sandboxes")]
+#[doc(inline)]
+pub use umbel_sandboxes as sandboxes;
+
+// Short paths of names that `advanced` and `agents` document.
+#[doc(hidden)]
+pub use self::advanced::actors::{
+    self, Actor, AskError, Exit, Probe, Recipient, Signal, SpawnError, SupervisorRef, TellError,
+    Timer, ractor, supervision,
+};
+#[cfg(feature = "hosting")]
+#[doc(hidden)]
+pub use self::advanced::hosting;
+#[cfg(feature = "ractor-cluster")]
+#[doc(hidden)]
+pub use self::advanced::ractor_cluster;
+#[cfg(feature = "telemetry")]
+#[doc(hidden)]
+pub use self::advanced::telemetry;
+#[cfg(feature = "cedar")]
+#[doc(hidden)]
+pub use self::agents::cedar;
+#[cfg(feature = "cluster-agents")]
+#[doc(hidden)]
+pub use self::agents::cluster_agents;
+#[cfg(feature = "mcp")]
+#[doc(hidden)]
+pub use self::agents::mcp;
+#[cfg(feature = "memory")]
+#[doc(hidden)]
+pub use self::agents::memory;
+#[cfg(feature = "models")]
+#[doc(hidden)]
+pub use self::agents::models;
+#[cfg(feature = "providers")]
+#[doc(hidden)]
+pub use self::agents::providers;
+#[cfg(feature = "qdrant")]
+#[doc(hidden)]
+pub use self::agents::qdrant;
 
 /// Makes a type an actor whose messages are its methods.
 ///
@@ -329,104 +417,3 @@ pub use umbel_actors::live;
 ///
 /// # In short
 pub use umbel_derive::actor;
-
-/// Everything about actors, their systems and supervisors.
-pub mod actors {
-    #[doc(no_inline)]
-    pub use crate::methods;
-    pub use umbel_actors::simple::{Actor, ActorResult, Context};
-    #[doc(inline)]
-    pub use umbel_actors::*;
-    // The derive of this name in `umbel_actors` refers to that crate, on which a program need not depend.
-    #[doc(inline)]
-    pub use umbel_derive::UmbelMessage as Message;
-}
-
-/// Nodes, their registry and topics.
-#[cfg(feature = "cluster")]
-pub mod cluster {
-    #[doc(inline)]
-    pub use umbel_cluster::*;
-    #[cfg(feature = "modules")]
-    #[doc(inline)]
-    pub use umbel_cluster_modules::*;
-    #[cfg(feature = "services")]
-    #[doc(inline)]
-    pub use umbel_cluster_services::*;
-}
-
-/// Actors whose state, messages and reminders commit together, in SQLite or PostgreSQL.
-///
-/// An application registers its kinds on an `App`, as on [the front page](crate#an-application). A program without an
-/// `App` begins with [`Durables`](durable::Durables), which has a whole example.
-#[cfg(feature = "durable")]
-pub mod durable {
-    #[cfg(feature = "services")]
-    #[doc(inline)]
-    pub use crate::__private::serve;
-    #[cfg(feature = "ownership")]
-    #[doc(inline)]
-    pub use umbel_cluster_durable::*;
-    #[doc(inline)]
-    pub use umbel_durable::*;
-    #[doc(inline)]
-    pub use umbel_durable_sql::*;
-}
-
-#[cfg(feature = "agents")]
-#[doc(inline)]
-pub use umbel_agents as agents;
-#[cfg(feature = "app")]
-#[doc(inline)]
-pub use umbel_app as app;
-#[cfg(feature = "cedar")]
-#[doc(inline)]
-pub use umbel_cedar as cedar;
-#[cfg(feature = "cluster-agents")]
-#[doc(inline)]
-pub use umbel_cluster_agents as cluster_agents;
-#[cfg(feature = "code")]
-#[doc(inline)]
-pub use umbel_code as code;
-#[cfg(feature = "database")]
-#[doc(inline)]
-pub use umbel_database as database;
-#[cfg(feature = "hosting")]
-#[doc(inline)]
-pub use umbel_hosting as hosting;
-#[cfg(feature = "http")]
-#[doc(inline)]
-pub use umbel_http as http;
-#[cfg(feature = "mcp")]
-#[doc(inline)]
-pub use umbel_mcp as mcp;
-#[cfg(feature = "memory")]
-#[doc(inline)]
-pub use umbel_memory as memory;
-#[cfg(feature = "models")]
-#[doc(inline)]
-pub use umbel_models as models;
-#[cfg(feature = "modules")]
-#[doc(inline)]
-pub use umbel_modules as modules;
-#[cfg(feature = "ownership")]
-#[doc(inline)]
-pub use umbel_ownership as ownership;
-#[cfg(feature = "providers")]
-#[doc(inline)]
-pub use umbel_providers as providers;
-#[cfg(feature = "qdrant")]
-#[doc(inline)]
-pub use umbel_qdrant as qdrant;
-#[cfg(feature = "ractor-cluster")]
-#[doc(inline)]
-pub use umbel_ractor_cluster as ractor_cluster;
-#[cfg(feature = "sandboxes")]
-#[doc(inline)]
-pub use umbel_sandboxes as sandboxes;
-#[cfg(feature = "services")]
-#[doc(inline)]
-pub use umbel_services as services;
-#[cfg(feature = "telemetry")]
-#[doc(inline)]
-pub use umbel_telemetry as telemetry;

@@ -1,13 +1,16 @@
-//! Methods as messages: the types and traits behind [`#[umbel::actor]`](crate::actor).
+//! Calls to the methods of an [`#[umbel::actor]`](crate::actor), and their errors.
 //!
-//! A program meets few of them. The methods of a handle return a [`Call`], which fails with an [`Error`].
+//! The methods of a handle return a [`Call`], which fails with an [`Error`].
 //! A test calls [`assert_compatible`] to check that old and new nodes still understand each other.
-//! The attribute implements the traits, and a program could do so by hand.
+//!
+//! [`advanced::methods`](crate::advanced::methods) has all names of this module.
 
 mod signatures;
 
-#[doc(inline)]
+#[doc(hidden)]
 pub use umbel_actors::methods::*;
+#[doc(inline)]
+pub use umbel_actors::methods::{Call, Classify, DurableError, Error, ErrorClass};
 
 pub use self::signatures::assert_compatible;
 

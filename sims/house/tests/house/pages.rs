@@ -57,6 +57,20 @@ fn the_readme_and_the_guide_of_the_chat_show_the_code_that_is_tested() {
 }
 
 #[test]
+fn rustdoc_opens_with_the_program_of_the_readme() {
+    let first_program = |file: &str, mark: &str| {
+        let text = std::fs::read_to_string(root().join(file)).expect("the file is there");
+        let lines = text.lines().map(|line| line.trim_start_matches("//!").trim());
+        let block =
+            lines.skip_while(|line| *line != mark).skip(1).take_while(|line| *line != "```");
+        block.filter(|line| !line.starts_with("# ")).collect::<Vec<_>>().join("\n")
+    };
+    let readme = first_program("README.md", "```rust,no_run");
+    assert!(readme.contains("fn main"));
+    assert_eq!(first_program("actors/umbel/src/lib.rs", "```no_run"), readme);
+}
+
+#[test]
 fn a_page_without_a_link_or_a_doctest_is_found() {
     let found = |contents: &str, doctests: &str| {
         let pages = [(CONTENTS, contents), ("docs/guides/a.md", "```rust,no_run\n```")];

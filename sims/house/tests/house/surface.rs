@@ -1,6 +1,7 @@
 //! A program that depends only on `umbel` can name each type that it meets, and paste each example.
 
 mod examples;
+mod front;
 mod names;
 
 use std::collections::BTreeSet;
@@ -120,9 +121,9 @@ impl Visit<'_> for Shown {
     }
 }
 
-/// Both rules are in one test, because most of its time goes into parsing the sources.
+/// All rules are in one test, because most of its time goes into parsing the sources.
 #[test]
 fn a_program_that_depends_only_on_umbel_can_name_every_type_and_paste_every_example() {
     let modules = Modules::read(|_| true);
-    none(&[names::check(&modules), examples::check(&modules)].concat());
+    none(&[names::check(&modules), examples::check(&modules), front::check(&modules)].concat());
 }

@@ -1,0 +1,38 @@
+//! Agents: actors with a language model, tools, a budget, a policy and an audit trail.
+//!
+//! An [`Agent`] describes a kind of agent. Add it with [`AppBuilder::agents`](crate::app::AppBuilder::agents), and talk to one
+//! through its [`AgentRef`]. A tool is a method under [`#[actor(tools)]`](crate::actor), and runs only if the [`Rules`] allow it.
+//! A [`Script`] replaces the model in a test. Each module below needs the feature of its name.
+//!
+//! The guide is `docs/guides/agents/first-agent.md` in the repository.
+//!
+//! [`advanced::agents`](crate::advanced::agents) has all names of this module.
+
+#[doc(hidden)]
+pub use crate::advanced::agents::*;
+#[doc(inline)]
+pub use crate::advanced::agents::{
+    Action, Agent, AgentError, AgentRef, AgentsBuilder, Approver, Attachment, Budget, ChatMessage,
+    Condition, Event, Outcome, Prompt, Rules, Script, Turn,
+};
+#[cfg(feature = "cedar")]
+#[doc(inline)]
+pub use umbel_cedar as cedar;
+#[cfg(feature = "cluster-agents")]
+#[doc(inline)]
+pub use umbel_cluster_agents as cluster_agents;
+#[cfg(feature = "mcp")]
+#[doc(inline)]
+pub use umbel_mcp as mcp;
+#[cfg(feature = "memory")]
+#[doc(inline)]
+pub use umbel_memory as memory;
+#[cfg(feature = "models")]
+#[doc(inline)]
+pub use umbel_models as models;
+#[cfg(feature = "providers")]
+#[doc(inline)]
+pub use umbel_providers as providers;
+#[cfg(feature = "qdrant")]
+#[doc(inline)]
+pub use umbel_qdrant as qdrant;
