@@ -50,18 +50,19 @@ impl Kind {
     ///
     /// A mark is excused only for a tool that the server has had, because it may be mistyped otherwise.
     pub(crate) fn check_spelling(&self) -> Result<(), String> {
-        let (patterns, known): (Vec<_>, Vec<_>) =
-            self.shared.iter().flat_map(|it| it.remote_names()).partition(|it| it.ends_with('*'));
+        let prefixes = Vec::from_iter(self.shared.iter().flat_map(|it| it.remote_prefixes()));
+        let pinned = Vec::from_iter(self.shared.iter().flat_map(|it| it.pinned_tools()));
         let may_be_remote = |listed: &str| {
             let beginning = listed.split_once('*').map(|it| it.0);
-            let overlaps = |pattern: &String| {
-                matches(pattern, listed) || beginning.is_some_and(|it| pattern.starts_with(it))
+            let overlaps = |prefix: &String| {
+                listed.starts_with(prefix.as_str())
+                    || beginning.is_some_and(|it| prefix.starts_with(it))
             };
-            patterns.iter().any(overlaps) || known.iter().any(|it| matches(listed, it))
+            prefixes.iter().any(overlaps) || pinned.iter().any(|it| matches(listed, it))
         };
         let was_remote = |mark: &str| {
             let is_selected = |tool: &str| self.agent.patterns.iter().any(|it| matches(it, tool));
-            known.iter().any(|it| matches(mark, it) && is_selected(it))
+            pinned.iter().any(|it| matches(mark, it) && is_selected(it))
         };
         self.check_names(may_be_remote, was_remote)
     }

@@ -48,11 +48,17 @@ pub trait ToolSource: Send + Sync + 'static {
         None
     }
 
-    /// Returns the tools that a remote server may drop: the name of each that it has had, and a pattern such as
-    /// `files.*` for all others.
+    /// Returns the prefixes of the tools that a remote server may add or drop, such as `files.`.
     ///
     /// If a kind's configuration lists such a tool and it is missing, the health reports that, and the start succeeds.
-    fn remote_names(&self) -> Vec<String> {
+    fn remote_prefixes(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the full names of the tools that a remote server has had, such as `files.read`, even if it has dropped them.
+    ///
+    /// The start also succeeds if such a tool is missing, and a kind selects it and gives it a label.
+    fn pinned_tools(&self) -> Vec<String> {
         Vec::new()
     }
 

@@ -175,10 +175,14 @@ impl ToolSource for Mcp {
         self.find(tool)?.0.peer().err()
     }
 
-    fn remote_names(&self) -> Vec<String> {
+    fn remote_prefixes(&self) -> Vec<String> {
+        self.0.keys().map(|server| format!("{server}.")).collect()
+    }
+
+    fn pinned_tools(&self) -> Vec<String> {
         let names = self.0.iter().flat_map(|(server, link)| {
             let pinned = link.pins.of(server).unwrap_or_default().into_keys();
-            pinned.chain(["*".into()]).map(move |tool| format!("{server}.{tool}"))
+            pinned.map(move |tool| format!("{server}.{tool}"))
         });
         names.collect()
     }
