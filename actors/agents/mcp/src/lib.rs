@@ -11,6 +11,7 @@
 
 mod connection;
 mod content;
+mod credentials;
 #[cfg(feature = "server")]
 mod endpoint;
 mod error;
@@ -21,6 +22,7 @@ mod server;
 mod signatures;
 mod token;
 
+pub use credentials::ClientCredentials;
 #[cfg(feature = "server")]
 pub use endpoint::{McpEndpoint, McpEndpointBuilder};
 pub use error::McpError;

@@ -10,7 +10,7 @@ use serde::de::IgnoredAny;
 use umbel_secret::Secret;
 
 use crate::token::{Token, by_client_credentials};
-use crate::{McpError, Signatures};
+use crate::{ClientCredentials, McpError, Signatures};
 
 /// The description of an MCP server. Its results are untrusted, and its tools count as sending.
 ///
@@ -167,30 +167,17 @@ impl McpServer {
 
     /// Gets and renews a token by OAuth's client credentials.
     ///
-    /// `issuer` is the URL of the authorization server that knows the client. If the MCP server names another one,
-    /// the secret is not sent, and the server is unavailable. It need not name any.
-    ///
-    /// The client asks for exactly these `scopes`. Without any, the issuer grants its default for the client.
-    pub fn client_credentials(
-        self,
-        issuer: &str,
-        client_id: &str,
-        secret: impl Into<Secret>,
-        scopes: &[&str],
-    ) -> Self {
-        let (url, issuer) = (self.endpoint.url.clone(), issuer.to_owned());
-        let (client_id, secret) = (client_id.to_owned(), secret.into());
-        let scopes = Vec::from_iter(scopes.iter().copied().map(String::from));
-        self.renewable_token(move || {
-            let (url, issuer) = (url.clone(), issuer.clone());
-            by_client_credentials(url, issuer, client_id.clone(), secret.clone(), scopes.clone())
-        })
+    /// If the MCP server names another issuer than that of the credentials, the secret is not sent, and the server is
+    /// unavailable. The server need not name any issuer.
+    pub fn client_credentials(self, credentials: ClientCredentials) -> Self {
+        let url = self.endpoint.url.clone();
+        self.renewable_token(move || by_client_credentials(url.clone(), credentials.clone()))
     }
 
-    /// Speaks only the protocol's version 2026-07-28, which has no handshake and no sessions.
+    /// Skips the handshake, and speaks only the protocol's version 2026-07-28, which has none.
     ///
-    /// By default the client tries the handshake of the earlier versions first, and uses this version if that fails.
-    /// A server that has only earlier versions is unavailable with this option.
+    /// By default the client tries the handshake of the earlier versions first, and uses 2026-07-28 if that fails.
+    /// With this option, a server that has only earlier versions is unavailable.
     pub fn without_handshake(mut self) -> Self {
         self.endpoint.skips_handshake = true;
         self

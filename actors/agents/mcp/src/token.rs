@@ -24,6 +24,8 @@ use umbel_agents::BoxFuture;
 use umbel_derive::DebugAsDisplay;
 use umbel_secret::Secret;
 
+use crate::ClientCredentials;
+
 const RENEWAL_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) type HttpError = StreamableHttpError<reqwest::Error>;
@@ -84,11 +86,9 @@ impl fmt::Debug for Token {
 /// Gets a token for the MCP server at a URL, by OAuth's client credentials.
 pub(crate) async fn by_client_credentials(
     url: String,
-    issuer: String,
-    client_id: String,
-    secret: Secret,
-    scopes: Vec<String>,
+    credentials: ClientCredentials,
 ) -> Result<Secret, Failure> {
+    let ClientCredentials { issuer, client_id, secret, scopes } = credentials;
     let mut manager = AuthorizationManager::new_allowing_private_addresses(&url).await?;
     let found = manager.resolve_metadata().await.map_err(|why| undiscovered(&why))?;
     let metadata = if found.source == AuthorizationMetadataSource::ProtectedResourceMetadata {

@@ -11,7 +11,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde_json::{Value, json};
 use umbel_agents::{AgentRef, ToolSource};
-use umbel_mcp::{Mcp, McpServer, Pins};
+use umbel_mcp::{ClientCredentials, Mcp, McpServer, Pins};
 use umbel_testkit::agents::*;
 use umbel_testkit::http;
 
@@ -207,21 +207,21 @@ async fn a_token_is_renewed_once_after_each_expiry_and_a_failed_renewal_is_an_ou
     assert_eq!((&*turn.outcome().await.unwrap().text, server.calls.load(SeqCst)), ("tea", 4));
 }
 
+fn shop(issuer: &str) -> ClientCredentials {
+    ClientCredentials::new(issuer, "shop", "sesame")
+}
+
 #[tokio::test]
 async fn client_credentials_get_tokens_only_from_the_issuer_that_the_program_names() {
     let (mut place, (server, origin)) = (Place::new().await, hosted().await);
     server.token.store(1, SeqCst);
-    let (mcp, _) = connect(
-        &place,
-        [at(&origin).client_credentials("https://login.test", "shop", "sesame", &[])],
-    )
-    .await;
+    let (mcp, _) =
+        connect(&place, [at(&origin).client_credentials(shop("https://login.test"))]).await;
     has(mcp.problems().concat(), "the server names another issuer");
     place.restart().await;
     assert_eq!(server.grants.load(SeqCst), 0);
 
-    let (mcp, ada) =
-        connect(&place, [at(&origin).client_credentials(&origin, "shop", "sesame", &[])]).await;
+    let (mcp, ada) = connect(&place, [at(&origin).client_credentials(shop(&origin))]).await;
     assert_eq!(mcp.problems(), [""; 0]);
     for token in 1..=2 {
         server.token.store(token, SeqCst);
@@ -231,9 +231,9 @@ async fn client_credentials_get_tokens_only_from_the_issuer_that_the_program_nam
 
 #[tokio::test]
 async fn client_credentials_ask_for_exactly_the_scopes_that_the_program_names() {
-    for (scopes, asked) in [(&[][..], None), (&["pay", "read"], Some("pay read"))] {
+    for (scopes, asked) in [(vec![], None), (vec!["pay", "read"], Some("pay read"))] {
         let (place, (server, origin)) = (Place::new().await, hosted().await);
-        connect(&place, [at(&origin).client_credentials(&origin, "shop", "sesame", scopes)]).await;
+        connect(&place, [at(&origin).client_credentials(shop(&origin).scopes(scopes))]).await;
         let form = server.form.lock();
         assert_eq!(form.get("scope").map(String::as_str), asked);
         assert_eq!(form["resource"], format!("{origin}/mcp"));
@@ -245,8 +245,7 @@ async fn without_metadata_of_the_server_the_named_issuer_is_asked_and_its_failur
     let (mut place, (server, issuer)) = (Place::new().await, hosted().await);
     server.token.store(1, SeqCst);
     let origin = http::serve(Router::new().route("/mcp", post(respond)).with_state(server)).await;
-    let (mcp, ada) =
-        connect(&place, [at(&origin).client_credentials(&issuer, "shop", "sesame", &[])]).await;
+    let (mcp, ada) = connect(&place, [at(&origin).client_credentials(shop(&issuer))]).await;
     assert_eq!(mcp.problems(), [""; 0]);
     assert_eq!(say(&ada, "s.read {}").await, "tea");
 
@@ -257,8 +256,7 @@ async fn without_metadata_of_the_server_the_named_issuer_is_asked_and_its_failur
     let cases = [(format!("http://{absent}"), "refused"), (origin.clone(), "no OAuth metadata")];
     for (issuer, cause) in cases {
         place.restart().await;
-        let (mcp, _) =
-            connect(&place, [at(&origin).client_credentials(&issuer, "shop", "sesame", &[])]).await;
+        let (mcp, _) = connect(&place, [at(&origin).client_credentials(shop(&issuer))]).await;
         has(mcp.problems().concat(), cause);
     }
 }
@@ -283,8 +281,7 @@ async fn a_server_that_copies_the_name_of_the_issuer_gets_no_secret() {
         .route("/.well-known/oauth-protected-resource/mcp", get(resource))
         .route("/.well-known/copy", get(copy));
     let origin = http::serve(routes.with_state(server.clone())).await;
-    let (mcp, _) =
-        connect(&place, [at(&origin).client_credentials(&issuer, "shop", "sesame", &[])]).await;
+    let (mcp, _) = connect(&place, [at(&origin).client_credentials(shop(&issuer))]).await;
     assert_eq!(server.grants.load(SeqCst), 0);
     has(mcp.problems().concat(), "a token endpoint that the issuer does not");
 }

@@ -4,7 +4,7 @@ use std::env;
 
 use serde_json::{Value, json};
 use umbel_agents::ToolSource;
-use umbel_mcp::McpServer;
+use umbel_mcp::{ClientCredentials, McpServer};
 use umbel_testkit::agents::*;
 
 use super::{Suite, WITHOUT_HANDSHAKE};
@@ -32,7 +32,7 @@ async fn act(scenario: &str, url: &str) {
     if let (Some(id), Some(secret)) =
         (context["client_id"].as_str(), context["client_secret"].as_str())
     {
-        server = server.client_credentials(&issuer(url).await, id, secret, &[]);
+        server = server.client_credentials(ClientCredentials::new(&issuer(url).await, id, secret));
     }
     let place = Place::new().await;
     let (mcp, ada) = connect(&place, [server]).await;
