@@ -162,7 +162,7 @@ pub mod __private {
     pub mod methods {
         pub use crate::message::name_of;
         pub use crate::methods::carrier::{Declared, HasNoCarrier, Portable, Survey};
-        pub use crate::methods::class::stated_class;
+        pub use crate::methods::class::{class_of_ask, class_of_durable, stated_class};
         pub use crate::methods::inspection::{Answered, ErrorReport, Inspect, Retryable};
         pub use crate::methods::route::{Asking, EntityPath, Route};
         pub use crate::wire::owner;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use umbel_actors::methods::ErrorClass;
 use umbel_derive::DebugAsDisplay;
 
 use crate::failure::Failure;
@@ -148,17 +147,6 @@ impl CallError {
             | Self::Layer { .. } => Executed::Unknown,
             Self::Failed(failure) if failure.is_unexpected() => Executed::Unknown,
             Self::Failed(_) | Self::BadAnswer { .. } => Executed::Yes,
-        }
-    }
-
-    /// Returns the class of the error.
-    #[must_use]
-    pub fn class(&self) -> ErrorClass {
-        match self {
-            Self::Failed(failure) => failure.class(),
-            Self::TimedOut { .. } | Self::Lost { .. } => ErrorClass::Unknown,
-            _ if self.executed() == Executed::No => ErrorClass::NotExecuted,
-            _ => ErrorClass::Internal,
         }
     }
 

@@ -106,21 +106,6 @@ impl Failure {
         compat::is_unexpected(&self.message)
     }
 
-    /// Returns the class of the failure. Only an answer with a code or details is a refusal, because any
-    /// other may be the error of an inner call.
-    #[must_use]
-    pub fn class(&self) -> ErrorClass {
-        if self.is_transient {
-            ErrorClass::NotExecuted
-        } else if self.code.is_some() && !self.is_unexpected() {
-            ErrorClass::Refused
-        } else if compat::is_unknown(&self.message) {
-            ErrorClass::Unknown
-        } else {
-            ErrorClass::Internal
-        }
-    }
-
     /// Gives an answer the class of a method's error, and keeps its details.
     pub(crate) fn classified(self, why: ErrorReport) -> Self {
         match why.class {

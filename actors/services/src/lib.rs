@@ -86,6 +86,7 @@
 mod call;
 mod callers;
 mod chain;
+mod class;
 mod compat;
 mod config;
 mod directory;
@@ -144,5 +145,6 @@ pub use {serde_json, tower};
 /// Items for Umbel's own crates and for generated code. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::class::{class_of_call, class_of_failure};
     pub use crate::keyed::{Keyed, KeyedMethod, ServeKeyed};
 }

@@ -16,6 +16,7 @@ use umbel_actors::methods::{
 };
 
 use crate::call::CallContext;
+use crate::class::class_of_call;
 use crate::compat;
 use crate::error::CallError;
 use crate::failure::Failure;
@@ -216,7 +217,9 @@ fn error(why: CallError) -> Error {
         CallError::NoSuchMethod { .. } | CallError::BadRequest { .. } => {
             Error::Unsupported(why.to_string())
         }
-        _ if why.class() == ErrorClass::NotExecuted => Error::Service(ServiceError::unhandled(why)),
+        _ if class_of_call(&why) == ErrorClass::NotExecuted => {
+            Error::Service(ServiceError::unhandled(why))
+        }
         _ => Error::Service(ServiceError::new(why)),
     }
 }

@@ -5,6 +5,9 @@ use std::fmt;
 
 use umbel_derive::DebugAsDisplay;
 
+use super::DurableError;
+use crate::error::AskError;
+
 /// The meaning of an error for the caller. It decides on retries, and on the status of an HTTP response.
 #[derive(Clone, Copy, DebugAsDisplay, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -27,7 +30,7 @@ pub enum ErrorClass {
 ///
 /// The class `Refused` reaches the caller as [`Failed`](super::Error::Failed), and any other class as
 /// [`Classified`](super::Error::Classified). For a durable actor, any error but a refusal fails the turn, and the
-/// caller gets the [`DurableError`](super::DurableError) of its class.
+/// caller gets the [`DurableError`] of its class.
 ///
 /// A class can make the method run again. A service and a durable call with an id repeat it after
 /// `NotExecuted`. A stored message is tried again after any error but a refusal.
@@ -71,6 +74,30 @@ pub trait Classify: Error {
 impl<E: Classify> Classify for Box<E> {
     fn class(&self) -> ErrorClass {
         E::class(self)
+    }
+}
+
+/// Returns the class of a failed ask.
+#[must_use]
+pub fn class_of_ask(why: &AskError) -> ErrorClass {
+    match why {
+        AskError::TimedOut(_) | AskError::LinkLost(_) | AskError::Dropped => ErrorClass::Unknown,
+        _ if why.was_not_handled() => ErrorClass::NotExecuted,
+        _ => ErrorClass::Internal,
+    }
+}
+
+/// Returns the class of a failed call to a durable actor.
+#[must_use]
+pub fn class_of_durable(why: &DurableError) -> ErrorClass {
+    match why {
+        DurableError::Failed(_) | DurableError::Unreadable(_) => ErrorClass::Internal,
+        DurableError::Undecodable(_)
+        | DurableError::Invalid(_)
+        | DurableError::IdReused
+        | DurableError::Unavailable(_) => ErrorClass::NotExecuted,
+        DurableError::Unknown(_) => ErrorClass::Unknown,
+        DurableError::NotUnique => ErrorClass::Refused,
     }
 }
 

@@ -127,32 +127,7 @@ impl<E> Error<E> {
     }
 }
 
-impl AskError {
-    /// Returns the class of the error.
-    #[must_use]
-    pub fn class(&self) -> ErrorClass {
-        match self {
-            Self::TimedOut(_) | Self::LinkLost(_) | Self::Dropped => ErrorClass::Unknown,
-            _ if self.was_not_handled() => ErrorClass::NotExecuted,
-            _ => ErrorClass::Internal,
-        }
-    }
-}
-
 impl DurableError {
-    /// Returns the class of the error.
-    #[must_use]
-    pub fn class(&self) -> ErrorClass {
-        match self {
-            Self::Failed(_) | Self::Unreadable(_) => ErrorClass::Internal,
-            Self::Undecodable(_) | Self::Invalid(_) | Self::IdReused | Self::Unavailable(_) => {
-                ErrorClass::NotExecuted
-            }
-            Self::Unknown(_) => ErrorClass::Unknown,
-            Self::NotUnique => ErrorClass::Refused,
-        }
-    }
-
     /// Returns the error of a call that a purge has ended. Nodes compare its text, so that never changes.
     #[doc(hidden)]
     #[must_use]

@@ -1,5 +1,6 @@
 //! The causes of a method's error, after its caller has passed it on by `?`.
 
+use umbel::actors::__private::methods::class_of_durable;
 use umbel::methods::{DurableError, Error, ErrorClass};
 
 use super::manual::{BOTH, assert_everywhere, assert_row};
@@ -39,7 +40,7 @@ fn an_error_keeps_the_class_that_its_type_states() {
     assert_everywhere(ErrorClass::Unknown, async |site| {
         match on!(site.subject, it => it.pay_in_doubt().await.unwrap_err()) {
             Error::Classified(_, class) => class,
-            Error::Durable(why) => why.class(),
+            Error::Durable(why) => class_of_durable(&why),
             other => panic!("{other}"),
         }
     });

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use umbel::actors::__private::methods::class_of_durable;
 use umbel::durable::store::{Commit, Forgotten, Mail, NewReceipt, Posted, Receipt, State};
 use umbel::durable::{DurableError, Options, Store, StoreError};
 use umbel::methods::{Error, ErrorClass};
@@ -39,7 +40,7 @@ async fn a_duplicate_among_many_calls_is_the_only_one_that_is_refused(site: &Sit
     let refused = results.remove(7).unwrap_err();
     assert_eq!(refused, Error::Durable(DurableError::NotUnique));
     assert!(refused.was_not_handled());
-    assert_eq!(DurableError::NotUnique.class(), ErrorClass::Refused);
+    assert_eq!(class_of_durable(&DurableError::NotUnique), ErrorClass::Refused);
     assert_eq!(results, vec![Ok(()); 19]);
     assert_eq!(bank.accounts.get("7").deposit(1).await, Ok(1));
     assert_eq!(site.number("SELECT count(state->>'email') FROM umbel_state").await, 20);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use tokio::time::Instant;
-use umbel_actors::__private::methods::stated_class;
+use umbel_actors::__private::methods::{class_of_ask, class_of_durable, stated_class};
 use umbel_actors::__private::{LogThrottle, guess};
 use umbel_actors::live::FeedError;
 use umbel_actors::methods::{DurableError, Error, ErrorClass};
@@ -23,6 +23,8 @@ use umbel_database::{AcquireError, OperationError, sqlx};
 use umbel_durable::StoreError;
 #[cfg(feature = "durable")]
 use umbel_durable_sql::ProjectError;
+#[cfg(feature = "services")]
+use umbel_services::__private::{class_of_call, class_of_failure};
 #[cfg(feature = "services")]
 use umbel_services::{CallError, Failure};
 
@@ -122,7 +124,7 @@ impl From<AskError> for Problem {
     fn from(why: AskError) -> Self {
         match why {
             AskError::Unencodable(_) => invalid(why),
-            _ => of_class(why.class(), why),
+            _ => of_class(class_of_ask(&why), why),
         }
     }
 }
@@ -155,7 +157,7 @@ impl From<DurableError> for Problem {
             DurableError::IdReused => {
                 invalid(why).detail("the idempotency key was used for another request")
             }
-            _ => of_class(why.class(), why),
+            _ => of_class(class_of_durable(&why), why),
         }
     }
 }
@@ -169,7 +171,7 @@ impl From<CallError> for Problem {
             CallError::Rejected { again_after: Some(wait), .. } => {
                 not_executed(why).retry_after(wait)
             }
-            _ => of_class(why.class(), why),
+            _ => of_class(class_of_call(&why), why),
         }
     }
 }
@@ -177,7 +179,7 @@ impl From<CallError> for Problem {
 #[cfg(feature = "services")]
 impl From<Failure> for Problem {
     fn from(why: Failure) -> Self {
-        match (why.class(), &why.code) {
+        match (class_of_failure(&why), &why.code) {
             (ErrorClass::Refused, _) if let Some(problem) = why.details::<Self>() => {
                 chosen(problem)
             }
