@@ -65,7 +65,7 @@ pub enum DurableError {
     Unknown(String),
     /// The new state violates a unique index, so the turn was undone. No answer is stored under the call's id.
     ///
-    /// Only a holder with `refuse_duplicates` reports this, and any other one reports [`Failed`](Self::Failed).
+    /// Only a holder with `report_unique_violations` reports this, and any other one reports [`Failed`](Self::Failed).
     /// The holder logs the database's text, which names the index.
     #[error("a value is already in use; the request has not taken effect")]
     NotUnique,

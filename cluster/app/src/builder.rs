@@ -30,7 +30,7 @@ pub struct AppBuilder {
     #[cfg(feature = "durable")]
     pub(crate) accepted: std::collections::BTreeSet<String>,
     #[cfg(feature = "durable")]
-    pub(crate) refuses_duplicates: bool,
+    pub(crate) reports_unique_violations: bool,
     #[cfg(feature = "ownership")]
     pub(crate) node: crate::node::NodePlan,
 }
@@ -49,7 +49,7 @@ impl App {
             #[cfg(feature = "durable")]
             accepted: Default::default(),
             #[cfg(feature = "durable")]
-            refuses_duplicates: false,
+            reports_unique_violations: false,
             #[cfg(feature = "ownership")]
             node: crate::node::NodePlan::default(),
         }
@@ -117,7 +117,7 @@ impl AppBuilder {
         #[cfg(feature = "durable")]
         let settings = Settings {
             accepted: take(&mut self.accepted),
-            refuses_duplicates: self.refuses_duplicates,
+            reports_unique_violations: self.reports_unique_violations,
             ..settings
         };
         Ok(settings)

@@ -48,21 +48,21 @@ impl AppBuilder {
         self
     }
 
-    /// Refuses a call whose new state violates a unique index on `umbel_state`, so that a route answers 409 and not 500.
+    /// Reports to the caller that a new state violates a unique index on `umbel_state`, so that a route answers 409 and not 500.
     ///
-    /// The caller gets [`NotUnique`](umbel_durable::DurableError::NotUnique). Upgrade all nodes from release 0.1.1
-    /// first. [`SqlStore::refuse_duplicates`](umbel_durable_sql::SqlStore::refuse_duplicates) has the details.
+    /// The caller gets [`NotUnique`](umbel_durable::DurableError::NotUnique). Upgrade all nodes from release 0.1.1 first.
+    /// [`SqlStore::report_unique_violations`](umbel_durable_sql::SqlStore::report_unique_violations) has the details.
     ///
     /// ```
     /// use umbel::App;
     /// use umbel::database::Migration;
     ///
     /// let index = "CREATE UNIQUE INDEX user_email ON umbel_state ((state->>'email')) WHERE kind = 'User'";
-    /// let app = App::builder("shop").migrations(&[Migration::new(1, "emails", index)]).refuse_duplicates();
+    /// let app = App::builder("shop").migrations(&[Migration::new(1, "emails", index)]).report_unique_violations();
     /// ```
     #[cfg(feature = "durable")]
-    pub fn refuse_duplicates(mut self) -> Self {
-        self.refuses_duplicates = true;
+    pub fn report_unique_violations(mut self) -> Self {
+        self.reports_unique_violations = true;
         self
     }
 }
@@ -114,7 +114,11 @@ impl Data {
                     .map_err(AppError::start)?;
                 let locked = store.clone();
                 closing.finally(move || locked.unlock());
-                if settings.refuses_duplicates { store.refuse_duplicates() } else { store }
+                if settings.reports_unique_violations {
+                    store.report_unique_violations()
+                } else {
+                    store
+                }
             };
             if is_absent {
                 database.close().await.map_err(AppError::start)?;

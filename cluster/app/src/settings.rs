@@ -28,7 +28,7 @@ pub(crate) struct Settings {
     #[cfg(feature = "durable")]
     pub(crate) accepted: std::collections::BTreeSet<String>,
     #[cfg(feature = "durable")]
-    pub(crate) refuses_duplicates: bool,
+    pub(crate) reports_unique_violations: bool,
     /// The real database and deployment, if the application only registers its modules for `check_changes`.
     #[cfg(feature = "durable")]
     pub(crate) checked: Option<(umbel_database::Database, Deployment)>,
@@ -116,7 +116,7 @@ impl Settings {
             #[cfg(feature = "durable")]
             accepted: Default::default(),
             #[cfg(feature = "durable")]
-            refuses_duplicates: false,
+            reports_unique_violations: false,
             #[cfg(feature = "durable")]
             checked: None,
         };

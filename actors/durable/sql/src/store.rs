@@ -90,7 +90,7 @@ struct Inner {
     /// The way in which SQLite gets values.
     values: Values,
     lock: Arc<Mutex<Option<(Lock, Deployment)>>>,
-    refuses_duplicates: AtomicBool,
+    reports_unique_violations: AtomicBool,
 }
 
 impl SqlStore {
@@ -151,7 +151,7 @@ impl SqlStore {
                 postgres,
                 values,
                 lock: Arc::default(),
-                refuses_duplicates: AtomicBool::new(false),
+                reports_unique_violations: AtomicBool::new(false),
             }));
             // The program's build chooses the release of SQLite. Any other failure can pass by itself.
             let trial = Read { stamps: vec![0], mail: vec![0], ..Read::default() };
@@ -175,8 +175,8 @@ impl SqlStore {
     /// The store of the actor's holder decides, so use this on every node. Upgrade all nodes from release 0.1.1
     /// first. A caller on that release cannot decode the error, and takes the outcome for unknown.
     #[must_use]
-    pub fn refuse_duplicates(self) -> Self {
-        self.0.refuses_duplicates.store(true, Relaxed);
+    pub fn report_unique_violations(self) -> Self {
+        self.0.reports_unique_violations.store(true, Relaxed);
         self
     }
 
@@ -207,7 +207,7 @@ impl SqlStore {
             postgres,
             values: self.0.values,
             lock: self.0.lock.clone(),
-            refuses_duplicates: AtomicBool::new(false),
+            reports_unique_violations: AtomicBool::new(false),
         })))
     }
 
@@ -275,7 +275,7 @@ impl SqlStore {
     pub(crate) fn commit_failure(&self, why: StoreError) -> StoreError {
         self.check_after(&why);
         match why {
-            StoreError::NotUnique(why) if !self.0.refuses_duplicates.load(Relaxed) => {
+            StoreError::NotUnique(why) if !self.0.reports_unique_violations.load(Relaxed) => {
                 StoreError::Rejected(why)
             }
             why => why,

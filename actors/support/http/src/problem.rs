@@ -33,7 +33,7 @@ const TEXT_BYTES_MAX: u64 = 4096;
 /// |---|---|
 /// | was refused by the method with a `Problem` | that of the problem |
 /// | was refused by the method with another error | 409 |
-/// | has violated a unique index: by SQL, or by a durable turn with `refuse_duplicates` | 409 |
+/// | has violated a unique index: by SQL, or by a durable turn with `report_unique_violations` | 409 |
 /// | had an invalid value, or the id of another call | 422 |
 /// | was not executed | 503, with `Retry-After` |
 /// | has an unknown outcome | 504 |

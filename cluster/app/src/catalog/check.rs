@@ -100,7 +100,7 @@ fn in_memory(deployed: &Settings, database: &Database) -> Settings {
         app: Default::default(),
         cluster: Default::default(),
         accepted: deployed.accepted.clone(),
-        refuses_duplicates: deployed.refuses_duplicates,
+        reports_unique_violations: deployed.reports_unique_violations,
         checked: Some((database.clone(), deployed.deployment)),
     }
 }

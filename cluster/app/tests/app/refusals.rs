@@ -157,7 +157,7 @@ async fn by_default_a_violated_unique_index_fails_the_call_on_each_node() {
 #[tokio::test]
 async fn a_service_of_durable_actors_refuses_a_duplicate_with_a_code() {
     let folder = tempfile::tempdir().unwrap();
-    let app = shop(folder.path(), "").refuse_duplicates().register(|module| {
+    let app = shop(folder.path(), "").report_unique_violations().register(|module| {
         let app = App::of(module.context())?;
         module.service(serve("members", app.actors::<Member>()));
         Ok(())
@@ -174,7 +174,7 @@ async fn a_service_of_durable_actors_refuses_a_duplicate_with_a_code() {
 
 async fn assert_violations(settings: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let apps = two_nodes(|| shop(folder.path(), settings).refuse_duplicates()).await;
+    let apps = two_nodes(|| shop(folder.path(), settings).report_unique_violations()).await;
     sign_up(&apps[0], "ada").await.unwrap();
     for app in &apps {
         let why = sign_up(app, "bob").await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Unique indexes of a program on the states, with and without `refuse_duplicates`.
+//! Unique indexes of a program on the states, with and without `report_unique_violations`.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn state(email: &str) -> State {
 
 /// Starts a bank that refuses duplicates, and in which `ada` has [`EMAIL`].
 async fn bank(site: &Site, options: Options) -> Bank {
-    let store = site.open().await.refuse_duplicates();
+    let store = site.open().await.report_unique_violations();
     site.execute(INDEX).await;
     let bank = Bank::start_with(&store, options).await;
     bank.accounts.get("ada").register(EMAIL.into()).await.unwrap();
@@ -69,8 +69,8 @@ async fn a_stored_duplicate_uses_all_attempts_and_keeps_the_text_of_the_database
     assert!(dead.error.contains("email"), "{}", dead.error);
 }
 
-on!(sqlite, postgres: a_duplicate_state_is_rejected_unless_the_store_refuses_duplicates);
-async fn a_duplicate_state_is_rejected_unless_the_store_refuses_duplicates(site: &Site) {
+on!(sqlite, postgres: a_duplicate_state_is_rejected_unless_the_store_reports_unique_violations);
+async fn a_duplicate_state_is_rejected_unless_the_store_reports_unique_violations(site: &Site) {
     let store = site.open().await;
     site.execute(INDEX).await;
     let held = claim(&store, "a", 0).await.unwrap();
@@ -90,7 +90,7 @@ async fn a_duplicate_state_is_rejected_unless_the_store_refuses_duplicates(site:
     let Err(StoreError::Rejected(text)) = store.commit(&alone).await else {
         panic!("the commit is not rejected")
     };
-    let store = store.refuse_duplicates();
+    let store = store.report_unique_violations();
     for commit in [alone, with_all_parts] {
         assert_eq!(store.commit(&commit).await, Err(StoreError::NotUnique(text.clone())));
     }
@@ -98,7 +98,7 @@ async fn a_duplicate_state_is_rejected_unless_the_store_refuses_duplicates(site:
 
 on!(sqlite, postgres: a_duplicate_of_a_receipt_a_reminder_or_an_event_stays_rejected);
 async fn a_duplicate_of_a_receipt_a_reminder_or_an_event_stays_rejected(site: &Site) {
-    let store = site.open().await.refuse_duplicates();
+    let store = site.open().await.report_unique_violations();
     let receipt = Receipt { digest: 1, answer: "1".into() };
     let reminder = Mail { name: Some("fee".into()), due: 9, ..plain(1, "a", "1") };
     let first = Commit {
