@@ -49,7 +49,7 @@ async fn start(folder: &Path, pier: &'static str) -> Result<App, AppError> {
     let harbour = App::builder("harbour").isolated(folder).register(move |module| {
         // The module restarts its actors. After a fourth failure in a minute, it fails itself, and is restarted as a whole.
         module.intensity(3, Duration::from_secs(60));
-        module.registered_with(
+        module.registered_actor_with(
             "pilot",
             move || Pilot { pier, berth: 0, can_see: true },
             |address| {

@@ -144,7 +144,7 @@
 //! }
 //!
 //! fn greetings() -> AppBuilder {
-//!     App::builder("greetings").registered("greeter", Greeter::default)
+//!     App::builder("greetings").registered_actor("greeter", Greeter::default)
 //! }
 //!
 //! async fn greet(app: &App) -> Result<String, Box<dyn std::error::Error>> {

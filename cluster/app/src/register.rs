@@ -114,17 +114,17 @@ pub trait Register {
     ///
     /// A reload starts it anew. [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts that.
     #[cfg(feature = "ownership")]
-    fn registered<A: Actor<Message: RemoteMessage>>(
+    fn registered_actor<A: Actor<Message: RemoteMessage>>(
         &mut self,
         name: &str,
         make: impl Fn() -> A + Send + Sync + 'static,
     ) -> &mut Self {
-        self.registered_with(name, make, |_| Offer::new())
+        self.registered_actor_with(name, make, |_| Offer::new())
     }
 
     /// Runs a registered actor with the tags and the health check that `offer` returns for its address.
     #[cfg(feature = "ownership")]
-    fn registered_with<A: Actor<Message: RemoteMessage>>(
+    fn registered_actor_with<A: Actor<Message: RemoteMessage>>(
         &mut self,
         name: &str,
         make: impl Fn() -> A + Send + Sync + 'static,
@@ -281,16 +281,16 @@ impl AppBuilder {
     /// Runs a supervised actor on each replica, and registers it under a name, with health checks through its mailbox.
     ///
     /// A reload starts it anew. [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts that.
-    pub fn registered<A: Actor<Message: RemoteMessage>>(
+    pub fn registered_actor<A: Actor<Message: RemoteMessage>>(
         self,
         name: &str,
         make: impl Fn() -> A + Send + Sync + 'static,
     ) -> Self {
-        self.registered_with(name, make, |_| Offer::new())
+        self.registered_actor_with(name, make, |_| Offer::new())
     }
 
     /// Runs a registered actor with the tags and the health check that `offer` returns for its address.
-    pub fn registered_with<A: Actor<Message: RemoteMessage>>(
+    pub fn registered_actor_with<A: Actor<Message: RemoteMessage>>(
         self,
         name: &str,
         make: impl Fn() -> A + Send + Sync + 'static,
@@ -298,7 +298,7 @@ impl AppBuilder {
     ) -> Self {
         let name = name.to_owned();
         self.with(Arc::new(make), move |module, make| {
-            module.registered_with(&name, move || make(), &offer)
+            module.registered_actor_with(&name, move || make(), &offer)
         })
     }
 }

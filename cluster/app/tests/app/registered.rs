@@ -41,7 +41,7 @@ async fn a_registered_actor_is_found_from_another_node_through_restarts_and_relo
         let (generation, checked) = (module.generation(), checked.clone());
         let check = HealthCheck::custom(move || std::future::ready(checked.load(SeqCst)));
         let health = HealthConfig { interval: Duration::from_secs(3), ..HealthConfig::default() };
-        module.registered_with(
+        module.registered_actor_with(
             "pilot",
             move || Pilot { generation },
             |_| Offer::new().check(check).health(health),
@@ -70,7 +70,7 @@ async fn a_registered_actor_is_found_from_another_node_through_restarts_and_relo
 #[tokio::test]
 async fn an_invalid_offer_fails_the_start() {
     let (folder, offer) = (tempdir().unwrap(), |_: &_| Offer::new().tag("x".repeat(64)));
-    let app = fixture::app("shop", folder.path(), "").registered_with(
+    let app = fixture::app("shop", folder.path(), "").registered_actor_with(
         "pilot",
         || Pilot { generation: 0 },
         offer,
@@ -82,7 +82,7 @@ async fn an_invalid_offer_fails_the_start() {
 async fn a_reload_warns_of_the_messages_that_its_old_actors_leave_unhandled() {
     let (folder, warnings) = (tempdir().unwrap(), Warnings::record());
     let app = fixture::app("shop", folder.path(), "app.mode = 'production'");
-    let app = app.registered("pilot", || Pilot { generation: 0 }).start().await.unwrap();
+    let app = app.registered_actor("pilot", || Pilot { generation: 0 }).start().await.unwrap();
     let pilot = PilotRef::follow(app.node(), "pilot");
     for _ in 0..100 {
         pilot.dawdle().tell().await.unwrap();
