@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 use umbel_database::Database;
 use umbel_modules::{Failure, ModuleContext, ModuleState, Plan};
 
+pub use self::check::CheckedChanges;
 pub(crate) use self::entry::Entry;
 use self::entry::Name;
 use self::review::{Program, Review, Stage};

@@ -23,6 +23,9 @@ pub enum AppError {
     /// The end has cut off the work that the report lists.
     #[error("the application has ended with losses: {0}")]
     Unclean(Box<ShutdownReport>),
+    /// `check_changes` has found that the program does not fit its stored data. A start reports that as [`Start`](Self::Start).
+    #[error("{0}")]
+    Incompatible(String),
 }
 
 impl AppError {

@@ -72,6 +72,8 @@ mod stored;
 
 pub use app::App;
 pub use builder::AppBuilder;
+#[cfg(feature = "durable")]
+pub use catalog::CheckedChanges;
 pub use error::AppError;
 #[cfg(feature = "durable")]
 pub use projections::{CaughtUpError, Projection};

@@ -21,6 +21,14 @@ use crate::progress::Progress;
 use crate::settings::{Deployment, Place, Settings};
 use crate::start::{assemble, plan};
 
+/// The result of [`AppBuilder::check_changes`] for a program that fits its stored data.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct CheckedChanges {
+    /// The findings that do not refuse a start, as texts for an operator.
+    pub warnings: Vec<String>,
+}
+
 impl AppBuilder {
     /// Compares the program with the catalog in its database, as a start would, and returns the warnings. Call it
     /// from a new version before you deploy that, with the settings of the deployment.
@@ -28,13 +36,14 @@ impl AppBuilder {
     /// It writes nothing, opens no port and joins no cluster. Of the modules, only `on_register` runs.
     ///
     /// # Errors
-    /// Returns [`AppError::Start`] if the start would be refused, or if the database cannot be read.
-    pub async fn check_changes(self) -> Result<Vec<String>, AppError> {
+    /// Returns [`AppError::Incompatible`] if the program does not fit its stored data. Returns [`AppError::Start`] if
+    /// there was no comparison, because a setting is wrong, a module cannot register, or the database cannot be read.
+    pub async fn check_changes(self) -> Result<CheckedChanges, AppError> {
         self.checking().await
     }
 
     /// Returns the check in a box, so that it is compiled here and not in each program that awaits it.
-    fn checking(mut self) -> BoxFuture<'static, Result<Vec<String>, AppError>> {
+    fn checking(mut self) -> BoxFuture<'static, Result<CheckedChanges, AppError>> {
         Box::pin(async move {
             let settings = self.take_settings()?;
             let database = open(&settings).await?;
@@ -46,9 +55,9 @@ impl AppBuilder {
             let _ = database.close().await;
             let Review { refusals, warnings, .. } = review?;
             if refusals.is_empty() {
-                return Ok(warnings);
+                return Ok(CheckedChanges { warnings });
             }
-            Err(AppError::Start(refusal(&refusals, &settings)))
+            Err(AppError::Incompatible(refusal(&refusals, &settings)))
         })
     }
 

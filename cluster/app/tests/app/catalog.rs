@@ -88,12 +88,13 @@ async fn the_check_refuses_what_the_start_refuses_and_writes_nothing(site: Site)
     Shop::fill(&old).await;
     let before = rows(&old).await;
     let renamed = Shop { kind: client::KIND, ..Shop::FIRST };
-    let checked = renamed.add_to(site.alone()).check_changes().await.unwrap_err().to_string();
+    let checked = renamed.add_to(site.alone()).check_changes().await;
+    let Err(AppError::Incompatible(checked)) = checked else { panic!("{checked:?}") };
     assert!(checked.contains("`Client`") && checked.contains("`Customer`"), "{checked}");
     let accepted = renamed.add_to(site.alone()).accept_change(change_in(&checked));
-    let accepted = accepted.check_changes().await.unwrap();
+    let accepted = accepted.check_changes().await.unwrap().warnings;
     assert!(accepted.iter().any(|it| it.contains("`Client` is accepted")), "{accepted:?}");
-    assert_eq!(Shop::FIRST.add_to(site.alone()).check_changes().await.unwrap(), [""; 0]);
+    assert_eq!(Shop::FIRST.add_to(site.alone()).check_changes().await.unwrap().warnings, [""; 0]);
     assert_eq!(rows(&old).await, before);
     assert_eq!(Shop::FIRST.buy(&old).await, [200; 3]);
     stop(&old).await;
@@ -138,10 +139,11 @@ on_both!(
 async fn the_check_reports_that_there_is_nothing_to_compare() {
     let site = Site::new(None);
     let missing = Shop::FIRST.add_to(site.alone()).check_changes().await.unwrap_err();
+    assert!(matches!(missing, AppError::Start(_)), "{missing}");
     assert!(missing.to_string().ends_with("shop.db does not exist"), "{missing}");
     assert_eq!(site.0.path().read_dir().unwrap().count(), 0);
     run(site.alone()).await;
-    let warnings = Shop::FIRST.add_to(site.alone()).check_changes().await.unwrap();
+    let warnings = Shop::FIRST.add_to(site.alone()).check_changes().await.unwrap().warnings;
     assert!(warnings[0].contains("nothing was compared"), "{warnings:?}");
 }
 
