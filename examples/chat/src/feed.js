@@ -3,7 +3,7 @@
 
 // The server sends a comment every 15 s, so a connection that misses two is dead.
 const SILENCE_MS_MAX = 35_000;
-// The server asks for a shorter delay only at the routine end of `lasts`.
+// The server asks for a shorter delay only at the routine end of `age_max`.
 const ROUTINE_MS_MAX = 200;
 
 /**

@@ -55,9 +55,9 @@ struct Reader {
     name: String,
 }
 
-/// Returns the application, whose responses end after `lasts`. It has the name for which a site writes its settings.
-pub(crate) fn board(lasts: Duration) -> AppBuilder {
-    let read = move |app, room, reader, last| listen(app, room, reader, last, lasts);
+/// Returns the application, whose responses end after `age_max`. It has the name for which a site writes its settings.
+pub(crate) fn board(age_max: Duration) -> AppBuilder {
+    let read = move |app, room, reader, last| listen(app, room, reader, last, age_max);
     let script = ([(CONTENT_TYPE, "text/javascript")], include_str!("../../src/feed.js"));
     let routes = Router::new()
         .route("/", get(Html("<!doctype html><title>Board</title>")))
@@ -73,7 +73,7 @@ async fn listen(
     Path(room): Path<String>,
     Query(Reader { name }): Query<Reader>,
     last: LastEventId,
-    lasts: Duration,
+    age_max: Duration,
 ) -> Result<impl IntoResponse, Problem> {
     let login = app.get::<Login>(&name);
     if login.has_ended().await? {
@@ -87,7 +87,7 @@ async fn listen(
         .and("inbox", inbox)
         .and("presence", member)
         .until(async move { while let Ok(Some(false)) = has_ended.recv().await {} })
-        .lasts(lasts);
+        .age_max(age_max);
     Ok(([("x-chat-node", app.node().id().name.to_string())], events))
 }
 

@@ -144,7 +144,7 @@ async function sleep(ada, bo, laptop) {
 async function logOut(ada, bo) {
   const [events, before] = [structuredClone(wanted.Bo), await reconnected(bo)];
   await send(ada, "/logins/Bo", { method: "DELETE" });
-  // Bo's node learns of the logout a moment after its commit. Unlike the end of `lasts`, that of `until` is an `error`.
+  // Bo's node learns of the logout a moment after its commit. Unlike the end of `age_max`, that of `until` is an `error`.
   await until(bo, (errors) => seen.errors > errors || seen.refusals.length > 0, before.errors);
   await round(ada);
   await until(bo, () => seen.refusals.length > 0);

@@ -139,7 +139,7 @@ async fn readers(host: Host, _: Node) -> Result<(), Failure> {
     settle(&mut guests, |it| it.lines.contains(&LINES) && it.inbox.contains(&LINES)).await;
 
     for (seat, guest) in guests.iter_mut().enumerate() {
-        // Without faults, only `lasts` ends a response. The next one must repeat nothing.
+        // Without faults, only `age_max` ends a response. The next one must repeat nothing.
         let connections = guest.connections + 2;
         guest.until(|it| it.connections == connections).await;
         let lines = (0..=LINES).filter(|it| readers_of(*it).contains(NAMES[seat]));

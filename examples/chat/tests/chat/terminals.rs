@@ -94,7 +94,7 @@ async fn a_logout_ends_the_responses_of_its_session_and_refuses_further_ones() {
 
     let logout = http.delete(format!("http://{address}/sessions/1")).send().await.unwrap();
     assert_eq!(logout.status(), StatusCode::OK);
-    // The end of `lasts` would have a second `retry`.
+    // The end of `age_max` would have a second `retry`.
     assert_eq!(ada.text().await.unwrap().matches("retry:").count(), 1);
     assert_eq!(listen("1").await.unwrap().status(), StatusCode::UNAUTHORIZED);
     timeout(LONG, bo.until(|it| it.names() == ["Bo"])).await.unwrap();

@@ -82,7 +82,7 @@ impl SseResponse {
     /// The browser reconnects at once, so your handler checks its login again. The feeds are dropped 5 s
     /// later, so a member of a room stays if its page reconnects, and leaves if it does not. Behind a
     /// proxy, the server has no other way to notice a client that has vanished.
-    pub fn lasts(mut self, time: Duration) -> Self {
+    pub fn age_max(mut self, time: Duration) -> Self {
         self.0.expire_within(time);
         self
     }

@@ -72,8 +72,8 @@ impl WebSocketResponse {
         self
     }
 
-    /// Closes the socket after at most this time, as [`SseResponse::lasts`](crate::SseResponse::lasts) does.
-    pub fn lasts(mut self, time: Duration) -> Self {
+    /// Closes the socket after at most this time, as [`SseResponse::age_max`](crate::SseResponse::age_max) does.
+    pub fn age_max(mut self, time: Duration) -> Self {
         self.feeds.expire_within(time);
         self
     }

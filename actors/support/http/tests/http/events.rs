@@ -148,7 +148,7 @@ async fn a_response_that_lasts_a_minute_ends_in_its_last_quarter_and_keeps_its_f
     let presence = pending::<Number>().inspect(move |_| _ = &member);
     let response = sse(iter([recorded(1, 7)]).chain(pending())).and("presence", presence);
     let began = Instant::now();
-    let (text, retry) = read(response.lasts(60 * SECOND)).await;
+    let (text, retry) = read(response.age_max(60 * SECOND)).await;
     let lasted = began.elapsed();
     assert!((45 * SECOND..=60 * SECOND).contains(&lasted), "{lasted:?}");
     assert!(text.ends_with("event: start\ndata: null\nid: 7") && retry < 200, "{text}, {retry}");
