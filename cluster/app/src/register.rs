@@ -135,15 +135,23 @@ pub trait Register {
 
     /// Runs sandboxes, which outlast reloads. [`App::sandboxes`](crate::App::sandboxes) returns them.
     ///
-    /// The agents that are registered here get the tool `run`, with the templates `for_agents`, unless that list is empty.
     /// A reload can add templates. Any other change of the options needs an unload.
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
-    fn sandboxes(
+    fn sandboxes(&mut self, options: umbel_sandboxes::SandboxesOptions) -> &mut Self {
+        self.sandboxes_for_agents(options, &[])
+    }
+
+    /// Runs sandboxes as [`sandboxes`](Self::sandboxes) does, and gives the tool `run` to the agents that are registered here.
+    /// Call only one of the two methods.
+    ///
+    /// A command runs in the first of the `templates` that is isolated enough. With an empty list, the agents get no tool.
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    fn sandboxes_for_agents(
         &mut self,
         options: umbel_sandboxes::SandboxesOptions,
-        for_agents: &[&str],
+        templates: &[&str],
     ) -> &mut Self {
-        self.try_part(|module| crate::sandboxes::register(module, options, for_agents))
+        self.try_part(|module| crate::sandboxes::register(module, options, templates))
     }
 
     /// Connects MCP servers, whose tools the agents that are registered here can select. [`App::mcp`](crate::App::mcp)
@@ -337,17 +345,26 @@ impl AppBuilder {
 
     /// Runs sandboxes, which outlast reloads. [`App::sandboxes`](crate::App::sandboxes) returns them.
     ///
-    /// The agents that are registered here get the tool `run`, with the templates `for_agents`, unless that list is empty.
     /// A reload can add templates. Any other change of the options needs an unload.
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
-    pub fn sandboxes(
+    pub fn sandboxes(self, options: umbel_sandboxes::SandboxesOptions) -> Self {
+        self.sandboxes_for_agents(options, &[])
+    }
+
+    /// Runs sandboxes as [`sandboxes`](Self::sandboxes) does, and gives the tool `run` to the agents that are registered here.
+    /// Call only one of the two methods.
+    ///
+    /// A command runs in the first of the `templates` that is isolated enough. With an empty list, the agents get no tool.
+    #[cfg(all(feature = "sandboxes", target_os = "linux"))]
+    pub fn sandboxes_for_agents(
         self,
         options: umbel_sandboxes::SandboxesOptions,
-        for_agents: &[&str],
+        templates: &[&str],
     ) -> Self {
-        let templates = Vec::from_iter(for_agents.iter().map(ToString::to_string));
+        let templates = Vec::from_iter(templates.iter().map(ToString::to_string));
         self.with(options, move |module, options| {
-            module.sandboxes(options, &Vec::from_iter(templates.iter().map(String::as_str)))
+            let templates = Vec::from_iter(templates.iter().map(String::as_str));
+            module.sandboxes_for_agents(options, &templates)
         })
     }
 

@@ -44,7 +44,7 @@ pub(crate) fn register(
 ) -> Result<(), Failure> {
     if !cfg!(feature = "agents") && !for_agents.is_empty() {
         return Err(Failure::new(
-            "the tool `run` needs the feature `agents`; switch it on, or name no templates",
+            "the tool `run` needs the feature `agents`; switch it on, or call `sandboxes` instead",
         ));
     }
     let context = module.context().clone();

@@ -14,7 +14,7 @@ use crate::fixture::{self, stop};
 use crate::trails::{SECRET, settings};
 
 fn analysts(app: AppBuilder) -> AppBuilder {
-    app.sandboxes(options(None), &["small"]).agents(|agents| {
+    app.sandboxes_for_agents(options(None), &["small"]).agents(|agents| {
         agents.model(obedient()).policy(lenient()).agent(Agent::new("analyst").tools("run"))
     })
 }

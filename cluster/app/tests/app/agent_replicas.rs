@@ -52,7 +52,7 @@ async fn while_three_replicas_are_replaced_each_payment_runs_once_and_no_file_or
         let (folder, shop, model) = (tempdir().unwrap(), shop.clone(), clerk(is_done.subscribe()));
         let app = fixture::app("shop", folder.path(), &settings(&server, SECRET))
             .service(ServiceHost::new("shop", move || shop.clone()))
-            .sandboxes(options(None), &["small"])
+            .sandboxes_for_agents(options(None), &["small"])
             .mcp("pins.toml", [McpServer::command("all", &program, ["stdio"])])
             .agents(move |agents| {
                 let desk = Agent::new("desk").tool::<Pay>("shop").tools("run").tools("all.echo");

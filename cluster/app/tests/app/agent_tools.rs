@@ -54,7 +54,7 @@ pub(crate) fn analysts(folder: &Path, settings: &str, state: Option<&Path>) -> A
             .sealed(sealing)
             .agent(Agent::new("analyst").tools("run"))
     });
-    app.sandboxes(options(state), &["small"])
+    app.sandboxes_for_agents(options(state), &["small"])
 }
 
 pub(crate) async fn run(app: &App, key: usize, command: &str) -> Outcome {
@@ -196,7 +196,7 @@ async fn a_reload_keeps_the_sandboxes_and_can_add_a_template_but_change_no_other
                 2 => options.sandboxes_max = 5,
                 _ => {}
             }
-            module.sandboxes(options, &["small"]).agents(|agents| {
+            module.sandboxes_for_agents(options, &["small"]).agents(|agents| {
                 agents.model(obedient()).policy(lenient()).agent(Agent::new("analyst").tools("run"))
             });
             Ok(())
