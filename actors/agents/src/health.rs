@@ -182,7 +182,7 @@ impl View for Runtime {
         let (parts, facts): (Vec<_>, Vec<_>) = problems.into_iter().unzip();
         vec![Trouble {
             rule: "agents",
-            blames_database: false,
+            is_database_suspected: false,
             title: format!("Agents have a problem with their {}.", parts.join(" and ")),
             cause,
             evidence: format!(

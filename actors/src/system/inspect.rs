@@ -83,7 +83,7 @@ pub struct Trouble {
     /// The operator's next step.
     pub next: &'static str,
     /// True if an operator who asks about the database should find this condition.
-    pub blames_database: bool,
+    pub is_database_suspected: bool,
 }
 
 /// A background task that a [`View`] reports.

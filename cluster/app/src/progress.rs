@@ -61,7 +61,7 @@ impl View for Progress {
     fn troubles(&self) -> Vec<Trouble> {
         vec![Trouble {
             rule: "starting",
-            blames_database: false,
+            is_database_suspected: false,
             title: format!("{} is starting, and waits for {}.", self.node, self.step()),
             cause: "If this lasts, the database is read-only or unreachable, or a migration or a module is slow.",
             evidence: "The node runs, but its application has not finished its start.".to_owned(),

@@ -171,11 +171,11 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.instance }} has a leader, but no lease", command: umbel why no_lease }
-      - alert: UmbelGivesWay
-        expr: umbel_attention{rule="gives_way"} > 0
+      - alert: UmbelCannotServe
+        expr: umbel_attention{rule="cannot_serve"} > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} lacks its database or a link, and leaves its work to others", command: umbel why gives_way }
+        annotations: { summary: "{{ $labels.instance }} lacks its database or a link, and leaves its work to others", command: umbel why cannot_serve }
       - alert: UmbelDatabaseUnchecked
         expr: umbel_attention{rule="database_unchecked"} > 0
         for: 1m

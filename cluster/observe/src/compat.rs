@@ -26,8 +26,8 @@ pub(crate) fn is_down(last_error: &str) -> bool {
     last_error == LinkEnd::Down.to_string()
 }
 
-/// Returns whether a finding without the field of this name blames the database.
-pub(crate) fn blames_database(finding: &Finding) -> bool {
+/// Returns whether a finding without the field of this name suspects the database.
+pub(crate) fn is_database_suspected(finding: &Finding) -> bool {
     finding.rule == "no_quorum" && finding.cause.contains("database")
 }
 

@@ -59,7 +59,7 @@ pub(crate) const NAMES: [&str; 52] = [
     "voter_disk",
     "no_quorum",
     "no_lease",
-    "gives_way",
+    "cannot_serve",
     "log_went_back",
     "old_format",
     "other_database",
@@ -168,14 +168,14 @@ impl Data {
             let has_name =
                 it.subject.starts_with(name) || it.subject.ends_with(&format!("/{name}"));
             // Nodes whose shared log is in a failed database hold no shards, so only their lease names it.
-            let blames_database = name == "database"
-                && it.blames_database.unwrap_or_else(|| compat::blames_database(it));
+            let is_database_suspected = name == "database"
+                && it.is_database_suspected.unwrap_or_else(|| compat::is_database_suspected(it));
             let names_projection = it.rule == "projection_stalled"
                 && self.durable.iter().any(|kind| {
                     kind.name == it.subject && kind.stalled().any(|it| it.name == name)
                 });
             involves(name)
-                || blames_database
+                || is_database_suspected
                 || names_projection
                 || it.rule == name
                 || name.split_once("..").is_some_and(explains_link)
@@ -207,17 +207,21 @@ mod tests {
     use crate::schema::Item;
 
     #[test]
-    fn the_text_of_a_finding_blames_the_database_only_if_the_field_is_missing() {
-        for (blames_database, cause, found) in [
+    fn the_text_of_a_finding_suspects_the_database_only_if_the_field_is_missing() {
+        for (is_database_suspected, cause, found) in [
             (Some(true), "", 1),
             (Some(false), "database", 0),
             (None, "database", 1),
             (None, "", 0),
         ] {
             let finding = Finding::critical("no_quorum", "cluster", String::new()).cause(cause);
-            let attention = vec![Finding { blames_database, ..finding }];
+            let attention = vec![Finding { is_database_suspected, ..finding }];
             let data = Data { attention, ..Data::default() };
-            assert_eq!(data.findings_on("database").len(), found, "{blames_database:?}, {cause}");
+            assert_eq!(
+                data.findings_on("database").len(),
+                found,
+                "{is_database_suspected:?}, {cause}"
+            );
         }
     }
 

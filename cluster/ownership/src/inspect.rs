@@ -81,7 +81,7 @@ impl View for Owned {
         if self.has_storage && links.own().disk.is_none() {
             troubles.push(Trouble {
                 rule: "voter_disk",
-                blames_database: false,
+                is_database_suspected: false,
                 title: format!("{me} cannot vote: its disk does not work."),
                 cause: "A write to its ownership journal failed.",
                 evidence: format!("{me} tries to open the journal each second, without success."),
@@ -101,7 +101,7 @@ impl View for Owned {
             troubles.extend(database_unchecked(me, name, &Vec::from_iter(wait.overdue())));
             troubles.extend(database.refusal.lock().clone().map(|evidence| Trouble {
                 rule: "other_database",
-                blames_database: false,
+                is_database_suspected: false,
                 title: format!("{me} takes no shards of {name}."),
                 cause: "This node has another database than the rest of the cluster.",
                 evidence,
@@ -120,7 +120,7 @@ impl View for Owned {
         if went_back.is_some_and(|at| at.elapsed() < SETBACK_SHOWN) {
             troubles.push(Trouble {
                 rule: "log_went_back",
-                blames_database: false,
+                is_database_suspected: false,
                 title: "The shared log has gone back.".to_owned(),
                 cause: "Its database was restored, or has failed over to an asynchronous standby.",
                 evidence: format!("{me} knows of a later table than the one in the log."),
@@ -136,7 +136,7 @@ impl View for Owned {
 fn other_leader(me: &NodeName, leader: &NodeName) -> Trouble {
     Trouble {
         rule: "other_database",
-        blames_database: false,
+        is_database_suspected: false,
         title: format!("{me} ignores {leader} and its followers."),
         cause: "Nodes with another database, or with a copy, have certificates for this cluster.",
         evidence: format!("{leader} leads with another database than that of {me}."),
@@ -150,7 +150,7 @@ fn database_unchecked(me: &NodeName, kind: &str, nodes: &[&str]) -> Option<Troub
     let names = list(nodes);
     (!nodes.is_empty()).then(|| Trouble {
         rule: "database_unchecked",
-        blames_database: true,
+        is_database_suspected: true,
         title: format!("{me} takes no shards of {kind}."),
         cause: "The nodes that have run these actors cannot read their database. So none can confirm that this node has the same one, and not a copy.",
         evidence: format!("The database does not answer {names}."),
@@ -164,7 +164,7 @@ fn old_format(nodes: &[NodeName], format: u8) -> Option<Trouble> {
     let names = list(&nodes.iter().map(NodeName::as_str).collect::<Vec<_>>());
     (!nodes.is_empty()).then(|| Trouble {
         rule: "old_format",
-        blames_database: false,
+        is_database_suspected: false,
         title: format!("The ownership refuses {names}."),
         cause: "A node of an earlier release, or with `format_max`, has started after the format of the table was raised.",
         evidence: format!("The table has format {format}, which is missing on {names}."),
@@ -189,8 +189,8 @@ fn gives_way(me: &NodeName, state: &State) -> Option<Trouble> {
         )
     };
     Some(Trouble {
-        rule: "gives_way",
-        blames_database: lacks_store,
+        rule: "cannot_serve",
+        is_database_suspected: lacks_store,
         title: format!("{me} gives way to other nodes."),
         cause,
         evidence: format!("{me} cannot serve: {why}."),
@@ -236,7 +236,7 @@ fn no_quorum(me: &NodeName, outage: &Outage) -> Trouble {
     let of = if is_of_database { "" } else { " of the voters" };
     Trouble {
         rule: "no_quorum",
-        blames_database: is_of_database,
+        is_database_suspected: is_of_database,
         title: format!("{me} reaches no leader{of}."),
         cause,
         evidence: format!("{me} has no lease, and {outage}."),

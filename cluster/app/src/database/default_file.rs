@@ -36,7 +36,7 @@ impl View for DefaultFile {
     fn troubles(&self) -> Vec<Trouble> {
         Vec::from_iter(self.0.get().map(|fact| Trouble {
             rule: "default_database",
-            blames_database: true,
+            is_database_suspected: true,
             title: "A production process keeps its data in the default file.".to_owned(),
             cause: "Its settings name no database.",
             evidence: format!("{fact}."),

@@ -325,11 +325,15 @@ pub(crate) fn certificate(node: &str, dates: std::ops::Range<Time>, now: Time) -
 }
 
 pub(crate) fn trouble(node: &str, view: &str, trouble: Trouble) -> Finding {
-    let Trouble { rule, title, cause, evidence, consequence, next, blames_database } = trouble;
-    Finding { blames_database: Some(blames_database), ..Finding::critical(rule, view, title) }
-        .about(node, &[node])
-        .cause(cause)
-        .evidence(evidence)
-        .consequence(consequence)
-        .next(next)
+    let Trouble { rule, title, cause, evidence, consequence, next, is_database_suspected } =
+        trouble;
+    Finding {
+        is_database_suspected: Some(is_database_suspected),
+        ..Finding::critical(rule, view, title)
+    }
+    .about(node, &[node])
+    .cause(cause)
+    .evidence(evidence)
+    .consequence(consequence)
+    .next(next)
 }

@@ -48,7 +48,7 @@ pub struct Finding {
     pub(crate) unlisted: Option<u64>,
     /// Whether the database is a likely cause, although it is not the subject.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) blames_database: Option<bool>,
+    pub(crate) is_database_suspected: Option<bool>,
 }
 
 /// A node.

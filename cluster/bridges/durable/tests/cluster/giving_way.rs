@@ -70,7 +70,7 @@ impl Member {
     fn finding(&self) -> Option<String> {
         let views = self.owned.node().system().views();
         let mut troubles = views.into_iter().flat_map(|(_, view)| view.troubles());
-        troubles.find(|it| it.rule == "gives_way").map(|it| it.evidence)
+        troubles.find(|it| it.rule == "cannot_serve").map(|it| it.evidence)
     }
 }
 
