@@ -381,8 +381,8 @@ impl World {
         })
     }
 
-    /// Sets the number of seeds that [`check`](crate::check()) runs. Default: 100, or as many as a
-    /// [budget](World::budget) allows.
+    /// Sets the number of seeds that [`check`](crate::check()) runs. Default: 100, or as many as
+    /// [`search_for`](World::search_for) allows.
     pub fn seeds(mut self, count: u64) -> Self {
         self.seeds = Some(count);
         self
@@ -391,7 +391,7 @@ impl World {
     /// Sets the real time after which [`check`](crate::check()) begins no further seed. At least one seed runs.
     ///
     /// The running seeds, the check of determinism and the reduction of a failure take their time after that.
-    pub fn budget(mut self, time: Duration) -> Self {
+    pub fn search_for(mut self, time: Duration) -> Self {
         self.budget = Some(time);
         self
     }

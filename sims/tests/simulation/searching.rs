@@ -118,9 +118,9 @@ fn a_process_whose_test_cannot_unwind_is_ended() {
 
 #[test]
 fn a_budget_ends_the_seeds_after_the_first_and_a_number_ends_them_before() {
-    let summary = passes(|world| calm(world).seeds(1_000_000).budget(Duration::ZERO));
+    let summary = passes(|world| calm(world).seeds(1_000_000).search_for(Duration::ZERO));
     assert!(summary.starts_with("1 seeds passed"), "{summary}");
-    let summary = passes(|world| calm(world).seeds(3).budget(Duration::from_secs(3_600)));
+    let summary = passes(|world| calm(world).seeds(3).search_for(Duration::from_secs(3_600)));
     assert!(summary.starts_with("3 seeds passed"), "{summary}");
 }
 
