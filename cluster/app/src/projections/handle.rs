@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_millis(100);
 pub enum CaughtUpError {
     /// No module of this node has a projection of this name, and the database lists none that is followed.
     #[error("there is no projection {0:?}: use the name under which it is registered")]
-    Name(String),
+    NotFound(String),
     /// The projection keeps failing, and needs a repair or a skip.
     #[error("the projection {name:?} is stalled: {why}")]
     #[non_exhaustive]
@@ -37,7 +37,7 @@ pub enum CaughtUpError {
     },
     /// The projection of this name is too slow, is still rebuilding, or runs on no node.
     #[error("the projection {0:?} has not caught up within {REQUEST_DEADLINE:?}")]
-    Late(String),
+    TimedOut(String),
     /// The application is starting, and its projections begin only after the `on_startup` of all modules.
     #[error(
         "projections do not run before the application has started: wait in a task, and not in `on_startup`"
@@ -80,7 +80,7 @@ impl App {
     /// Returns a [`CaughtUpError`]. In a route, `?` gives the status 500 for a wrong name or a stalled projection, and
     /// otherwise 504.
     pub async fn caught_up(&self, name: &str) -> Result<(), CaughtUpError> {
-        let late = |_| Err(CaughtUpError::Late(name.to_owned()));
+        let late = |_| Err(CaughtUpError::TimedOut(name.to_owned()));
         timeout(REQUEST_DEADLINE, self.catching_up(name)).await.unwrap_or_else(late)
     }
 
@@ -99,7 +99,7 @@ impl App {
                 }
             }
             if kinds.is_empty() {
-                return Err(CaughtUpError::Name(name.to_owned()));
+                return Err(CaughtUpError::NotFound(name.to_owned()));
             }
             for (kind, handle) in kinds {
                 let goal = Goal::now(self.store(), &kind).await?;
@@ -166,11 +166,11 @@ impl Handles {
 impl From<CaughtUpError> for umbel_http::Problem {
     fn from(why: CaughtUpError) -> Self {
         match why {
-            CaughtUpError::Name(_) | CaughtUpError::Starting | CaughtUpError::Stalled { .. } => {
-                Self::internal(why)
-            }
+            CaughtUpError::NotFound(_)
+            | CaughtUpError::Starting
+            | CaughtUpError::Stalled { .. } => Self::internal(why),
             // The request may have written before it waited, so 503 would invite a repetition.
-            CaughtUpError::Late(_) | CaughtUpError::Store(_) => {
+            CaughtUpError::TimedOut(_) | CaughtUpError::Store(_) => {
                 Self::from(umbel_durable::DurableError::Unknown(why.to_string()))
                     .detail("the data is not up to date yet")
             }

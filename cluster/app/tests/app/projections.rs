@@ -73,7 +73,7 @@ async fn a_query_after_caught_up_sees_the_last_call_also_on_a_node_without_the_p
         app.caught_up("tags").await.unwrap();
         assert_eq!(count(app).await, number);
         for name in ["tag", "", "\0"] {
-            assert_eq!(app.caught_up(name).await, Err(CaughtUpError::Name(name.to_owned())));
+            assert_eq!(app.caught_up(name).await, Err(CaughtUpError::NotFound(name.to_owned())));
         }
     }
     stop(&second).await;
