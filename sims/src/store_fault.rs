@@ -9,7 +9,7 @@ use crate::chance::Chance;
 ///
 /// With the feature `app`, the faults of [`search`](crate::search()), and those that a test asks for, also strike each
 /// file of SQLite, including the program's own SQL. A statement then fails as interrupted, and a commit with
-/// an unknown outcome as an error of the disk.
+/// an unknown outcome fails with the code `SQLITE_IOERR_NOMEM`.
 ///
 /// In [PostgreSQL](crate::World::postgres), a call fails by the reset of its connection, and a cut stalls that.
 /// In both of these real databases, only commits have unknown outcomes. SQLite needs a write-ahead log for them.
