@@ -20,7 +20,7 @@ use crate::{labels, schema};
 ///
 /// ```
 /// use umbel::agents::PolicyError;
-/// use umbel::cedar::Cedar;
+/// use umbel::agents::cedar::Cedar;
 ///
 /// fn main() -> Result<(), PolicyError> {
 ///     // Pass the result to `AgentsBuilder::policy`.

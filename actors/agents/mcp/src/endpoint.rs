@@ -27,7 +27,7 @@ use crate::McpError;
 ///
 /// ```no_run
 /// use umbel::http::{Bearer, Routes};
-/// use umbel::mcp::McpEndpoint;
+/// use umbel::agents::mcp::McpEndpoint;
 /// use umbel::{agents::Agents, services::ServiceManager};
 ///
 /// use self::shop::Track;

@@ -23,7 +23,7 @@ const RESTART_AFTER: Backoff =
 ///
 /// ```no_run
 /// use umbel::agents::{Agent, ToolSource};
-/// use umbel::mcp::{Mcp, McpServer, Pins};
+/// use umbel::agents::mcp::{Mcp, McpServer, Pins};
 /// use umbel::{System, tokio};
 ///
 /// #[tokio::main]

@@ -15,7 +15,7 @@ use crate::{ClientCredentials, McpError, Signatures};
 /// The description of an MCP server. Its results are untrusted, and its tools count as sending.
 ///
 /// ```
-/// use umbel::mcp::{McpError, McpServer};
+/// use umbel::agents::mcp::{McpError, McpServer};
 ///
 /// fn main() -> Result<(), McpError> {
 ///     let json = r#"{ "mcpServers": { "time": { "command": "mcp-server-time" } } }"#;

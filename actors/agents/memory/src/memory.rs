@@ -34,7 +34,7 @@ const PAGE: i64 = 1024;
 /// ```
 /// use umbel::agents::{Note, Recall};
 /// use umbel::database::Database;
-/// use umbel::memory::Memory;
+/// use umbel::agents::memory::Memory;
 /// use umbel::tokio;
 ///
 /// #[tokio::main]

@@ -28,7 +28,7 @@ const OPAQUE: &str = "openai-chat/1";
 ///
 /// ```
 /// use umbel::agents::About;
-/// use umbel::models::{EndpointError, OpenAi};
+/// use umbel::agents::models::{EndpointError, OpenAi};
 ///
 /// fn main() -> Result<(), EndpointError> {
 ///     // Pass the result to `AgentsBuilder::model`. The client connects at its first call.

@@ -6,8 +6,8 @@
 //!
 //! ```
 //! use umbel::agents::About;
-//! use umbel::models::EndpointError;
-//! use umbel::providers::Anthropic;
+//! use umbel::agents::models::EndpointError;
+//! use umbel::agents::providers::Anthropic;
 //!
 //! fn model(key: &str) -> Result<Anthropic, EndpointError> {
 //!     Ok(Anthropic::at("https://api.anthropic.com/v1")?

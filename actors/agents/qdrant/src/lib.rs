@@ -4,8 +4,8 @@
 //!
 //! ```no_run
 //! use umbel::database::Database;
-//! use umbel::memory::Memory;
-//! use umbel::qdrant::Qdrant;
+//! use umbel::agents::memory::Memory;
+//! use umbel::agents::qdrant::Qdrant;
 //!
 //! async fn open(database: &Database, key: &str) -> Result<Memory, Box<dyn std::error::Error>> {
 //!     let index = Qdrant::at("https://qdrant.example.org:6334", "notes")?.key(key)?;
