@@ -20,7 +20,7 @@ pub struct Position {
 /// The place from which this process has a position. It is no part of the position's value.
 #[derive(Debug)]
 pub(super) enum Provenance {
-    /// A feed, which counts the clones of this value to find out whether its events are still being worked on.
+    /// A feed. The address of this value tells a response which feed an item has come from.
     Feed,
     /// The last id of a client. The position's text is the entry of the main feed, or empty.
     Client {

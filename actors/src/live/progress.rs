@@ -1,7 +1,7 @@
 //! The exchange between a response and the feeds of events that it polls.
 //!
-//! A user's adapters stand between the two, and may drop, delay or mix events. So a feed has *passed* an event only if
-//! it is polled again, and no position that it has yielded exists any more.
+//! A user's adapters stand between the two, and may drop, delay or mix events. An event that a filter has dropped looks like
+//! one that was collected for a later item. So a feed reports only its start, and then only items move the position.
 
 use std::cell::RefCell;
 use std::mem::take;
@@ -53,8 +53,6 @@ enum Owner {
 pub struct Reporter {
     /// Each position that the feed yields has a clone.
     feed: Arc<Provenance>,
-    /// The last position that the feed has yielded, until it is reported.
-    yielded: Option<Position>,
 }
 
 impl Progress {
@@ -156,25 +154,19 @@ fn report<T>(change: impl FnOnce(&mut Progress) -> T) -> Option<T> {
 
 impl Default for Reporter {
     fn default() -> Self {
-        Self { feed: Arc::new(Provenance::Feed), yielded: None }
+        Self { feed: Arc::new(Provenance::Feed) }
     }
 }
 
 impl Reporter {
-    /// Reports that the feed is polled, and the event that it has passed. Call it before all other reports of a poll.
-    pub fn begin_poll(&mut self) {
+    /// Reports that the feed is polled. Call it before all other reports of a poll.
+    pub fn begin_poll(&self) {
         report(|progress| progress.note_poll(Arc::downgrade(&self.feed)));
-        if Arc::strong_count(&self.feed) == 1
-            && let Some(passed) = self.yielded.take()
-        {
-            Progress::report_start(passed);
-        }
     }
 
     /// Returns the position that an event of this feed has to carry.
-    pub fn issue(&mut self, position: Position) -> Position {
-        let issued = position.with(Some(self.feed.clone()));
-        self.yielded = Some(position);
-        issued
+    #[must_use]
+    pub fn issue(&self, position: &Position) -> Position {
+        position.with(Some(self.feed.clone()))
     }
 }

@@ -42,6 +42,8 @@ struct Reader {
     /// Taken by the first read.
     start: Option<(Anchor, Begin)>,
     mark: Mark,
+    /// The place before the feed's history, until its first event reports it.
+    before_history: Option<Mark>,
     /// The number of the last event that is older than the feed.
     history: u64,
     /// A page with unread events, and the index of the next one.
@@ -98,10 +100,10 @@ impl Untyped {
     }
 
     pub(crate) fn decode<E: DeserializeOwned + 'static>(self) -> Feed<Recorded<E>> {
-        let (mut entries, clock, mut reporter) = (self.entries, self.clock, Reporter::default());
-        let decode = move |entry: Result<Entry, FeedError>, reporter: &mut Reporter| {
+        let (mut entries, clock, reporter) = (self.entries, self.clock, Reporter::default());
+        let decode = move |entry: Result<Entry, FeedError>, reporter: &Reporter| {
             let Entry { row, position, .. } = entry?;
-            let position = reporter.issue(position);
+            let position = reporter.issue(&position);
             match serde_json::from_str(&row.json) {
                 Ok(event) => Ok(Recorded::new(event, position, UNIX_EPOCH + duration(row.at))),
                 Err(why) => Err(FeedError::undecodable(
@@ -114,7 +116,7 @@ impl Untyped {
         let events = poll_fn(move |context| {
             reporter.begin_poll();
             let entry = ready!(entries.poll_next_unpin(context));
-            entry.map(|entry| decode(entry, &mut reporter)).into()
+            entry.map(|entry| decode(entry, &reporter)).into()
         });
         Feed::of_results(events).with_start(self.started)
     }
@@ -168,6 +170,7 @@ impl Reader {
             guard,
             start: Some((anchor, begin)),
             mark: Mark::OLDEST,
+            before_history: None,
             history: 0,
             page: None,
             has_all: false,
@@ -180,6 +183,12 @@ impl Reader {
     async fn next(&mut self) -> Result<Entry, FeedError> {
         consume_budget().await;
         let entry = self.find().await?;
+        if let Some(before) = self.before_history.take() {
+            // A filter may drop the whole history, and its client still needs a position.
+            let before = Mark { through: entry.id.number.saturating_sub(1), ..before };
+            let tail = &self.guard.tail;
+            Progress::report_start(before.position(tail.kind, tail.subject.key()));
+        }
         self.mark = Mark::after(entry.id);
         if entry.id.number <= self.history {
             Progress::report_history();
@@ -242,27 +251,39 @@ impl Reader {
             _ if begin.at_end(end).is_some() => {
                 Progress::report_start(end.position(tail.kind, tail.subject.key()));
             }
-            Begin::Oldest => self.mark = Mark::OLDEST,
+            Begin::Oldest => {
+                self.mark = Mark::OLDEST;
+                self.before_history = Some(Mark::OLDEST);
+            }
             Begin::After(mark) => self.mark = mark,
             Begin::Latest(count) => match tail.ring(|ring| ring.back(end, count))? {
-                Some(first) => return Ok(Some(first)),
-                None => self.go_back(count).await?,
+                Some((before, first)) => {
+                    self.before_history = Some(before);
+                    return Ok(Some(first));
+                }
+                None => self.before_history = Some(self.go_back(count).await?),
             },
         }
         Ok(None)
     }
 
-    /// Finds the page that begins `count` events before the mark.
-    async fn go_back(&mut self, mut count: usize) -> Result<(), FeedError> {
+    /// Goes back by `count` events, and returns the place before them. It reads one more event to name that place.
+    async fn go_back(&mut self, count: usize) -> Result<Mark, FeedError> {
+        let mut left = count.saturating_add(1);
         let mut last = self.mark.number();
-        while count > 0 && last > 0 {
+        while last > 0 {
             let page =
-                self.guard.tail.page(Query::Back { last, limit: count.min(EVENTS_MAX) }).await?;
-            let Some(first) = page.entries.first() else { break };
-            last = first.id.number.saturating_sub(1);
-            count = if page.has_more { count.saturating_sub(page.entries.len()) } else { 0 };
+                self.guard.tail.page(Query::Back { last, limit: left.min(EVENTS_MAX) }).await?;
+            let Some(first) = page.entries.first().map(|it| it.id) else { break };
+            left = left.saturating_sub(page.entries.len());
+            if left == 0 {
+                self.mark = Mark::after(first);
+                self.page = Some((page, 1));
+                return Ok(self.mark);
+            }
+            last = if page.has_more { first.number.saturating_sub(1) } else { 0 };
             self.page = Some((page, 0));
         }
-        Ok(())
+        Ok(Mark::OLDEST)
     }
 }

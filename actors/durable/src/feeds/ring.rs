@@ -47,10 +47,17 @@ impl Ring {
         }
     }
 
-    /// Returns the first of the last `count` events before a mark, if the ring has it.
-    pub(super) fn back(&self, mark: Mark, count: usize) -> Option<Entry> {
+    /// Returns the place before the last `count` events up to a mark, and the first of them, if the ring knows both.
+    pub(super) fn back(&self, mark: Mark, count: usize) -> Option<(Mark, Entry)> {
         let index = self.index(mark).filter(|it| *it >= count || self.floor.is_some())?;
-        self.entries.get(index.saturating_sub(count)).cloned()
+        let index = index.saturating_sub(count);
+        let first = self.entries.get(index)?.clone();
+        let before = match index.checked_sub(1) {
+            Some(previous) => Mark::after(self.entries[previous].id),
+            None if self.floor.is_some() => Mark::OLDEST,
+            None => Mark::after(self.base?),
+        };
+        Some((before, first))
     }
 
     /// Returns the mark after which the next read looks.

@@ -153,7 +153,7 @@ impl Feeds {
                 self.has_begun |= is_repeated;
                 Event { name, ..event }.at(self.id().filter(|_| is_repeated || has_feed))
             }
-            Some(Step::Passed) => Event::new("start", Value::Null).at(self.id()),
+            Some(Step::Started) => Event::new("start", Value::Null).at(self.id()),
             Some(Step::Skipped) => {
                 let data = if index == 0 { Value::Null } else { json!({ "feed": name }) };
                 let event = Event::new("skipped", data).at(self.id());

@@ -125,7 +125,7 @@ fn above(
 }
 
 #[tokio::test]
-async fn a_filtered_feed_that_has_sent_nothing_resumes_after_the_events_that_it_has_passed() {
+async fn a_filtered_feed_that_has_sent_nothing_resumes_at_its_start() {
     let (site, mut page) = (Site::start(Router::new()).await, Page::default());
     let respond = |last: &LastEventId| sse(above(1000, site.events("board", last, 50)));
     site.say("board", 0..60).await;
@@ -134,6 +134,43 @@ async fn a_filtered_feed_that_has_sent_nothing_resumes_after_the_events_that_it_
     site.say("board", [1001].into_iter().chain(0..60).chain([1002])).await;
     page.connect(respond).await;
     assert_eq!(page.take(2).await, ["message 1001", "message 1002"]);
+    site.stop().await;
+}
+
+/// Collects the events up to a 0 into one item. It keeps only their values.
+fn paragraphs(
+    events: Feed<Recorded<u32>>,
+) -> impl Stream<Item = Result<Recorded<Vec<u32>>, FeedError>> {
+    let mut lines = Vec::new();
+    events.try_filter_map(move |it| {
+        lines.push(it.event);
+        ready(Ok((it.event == 0).then(|| it.map(|_| std::mem::take(&mut lines)))))
+    })
+}
+
+#[tokio::test]
+async fn a_page_that_reconnects_gets_the_events_that_an_adapter_has_collected() {
+    let site = Site::start(Router::new()).await;
+    // A node keeps the latest 128 events in memory, and reads older ones from the store.
+    for (stored, count) in [(2_u32, 50_usize), (5, 3), (300, 128), (300, 200), (300, 400)] {
+        let (room, mut page) = (format!("{stored}-{count}"), Page::default());
+        let respond = |last: &LastEventId| sse(paragraphs(site.events(&room, last, count)));
+        site.say(&room, 1..=stored).await;
+        page.connect(respond).await;
+        assert_eq!(page.next().await, "start null");
+        site.say(&room, [0, 7]).await;
+        page.connect(respond).await;
+        let first = stored.saturating_sub(u32::try_from(count).unwrap()) + 1;
+        let lines = Vec::from_iter((first..=stored).chain([0]));
+        assert_eq!(page.next().await, format!("message {}", json!(lines)));
+
+        let id = page.id.clone();
+        let idle = tokio::time::timeout(Duration::from_millis(50), page.next()).await;
+        assert_eq!((idle.ok(), &page.id), (None, &id));
+        site.say(&room, [8, 0]).await;
+        page.connect(respond).await;
+        assert_eq!(page.next().await, "message [7,8,0]");
+    }
     site.stop().await;
 }
 

@@ -50,7 +50,8 @@ impl Model {
             if let Next::Event(next) = ring.next(mark) {
                 assert_eq!(next.id, self.all[index + 1].id);
             }
-            if let Some(first) = ring.back(mark, count) {
+            if let Some((before, first)) = ring.back(mark, count) {
+                assert!(matches!(ring.next(before), Next::Event(next) if next.id == first.id));
                 let wanted = (index + 1).saturating_sub(count);
                 assert!(
                     (wanted..=wanted.max(self.expired))

@@ -25,8 +25,8 @@ pub struct SseResponse(Feeds);
 ///
 /// Each item is one message with JSON. A [`Recorded`](umbel_actors::live::Recorded) item has an id,
 /// from which [`LastEventId`](crate::LastEventId) resumes all feeds of events, also through a filter.
-/// The id also moves past the events that an adapter has dropped. So an adapter that collects events
-/// for a later item must keep their `Recorded` until then. The feeds are dropped when the connection closes.
+/// A feed resumes after its last item, so it reads the events again that an adapter has dropped or
+/// collected since then. The feeds are dropped when the connection closes.
 ///
 /// A reload and a shutdown only end the response to a GET, so that the browser reconnects. So do an
 /// interrupted feed, and 10,000 stored events of the main feed or 16 MiB of them, if the client can
@@ -39,7 +39,7 @@ pub struct SseResponse(Feeds);
 /// | `unavailable` | the server cannot serve the feed now, or has cut it off | within 30 s |
 /// | `end` | the feed is complete | after a day, unless the page closes it |
 ///
-/// Two events do not end the response. `start` only carries an id that has moved without an item.
+/// Two events do not end the response. `start` only carries an id, such as that of a feed without an item yet.
 /// `skipped` stands for an event that cannot be encoded, or still not decoded after 10 minutes.
 ///
 /// A feed without positions begins again with each connection. If it is the main one, all others do

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use umbel_actors::__private::feeds::false_position;
 use umbel_actors::live::{FeedError, Position, Progress};
 
-use super::KEEP_ALIVE;
 use crate::event::Event;
 
 /// A feed of a response.
@@ -23,8 +22,6 @@ pub(super) struct Source {
     /// `None` after the end.
     events: Option<BoxStream<'static, Result<Event, FeedError>>>,
     pub(super) has_sent_item: bool,
-    /// The time of the last [`Step::Passed`].
-    passed_at: Option<Instant>,
 }
 
 /// The next thing that a feed has for its client.
@@ -33,8 +30,8 @@ pub(super) enum Step {
     Item(Event),
     /// The first item of a feed without positions.
     FirstItem(Event),
-    /// The position has moved without an item.
-    Passed,
+    /// The feed has reported its start, or has lost its position.
+    Started,
     /// The position has moved past an event that cannot be sent. Only a feed of events goes on after that.
     Skipped,
     Failed(FeedError),
@@ -50,7 +47,7 @@ impl Source {
         let mut progress = Progress::default();
         progress.label = label;
         let events = Some(events);
-        Self { name, sent: None, progress, events, has_sent_item: false, passed_at: None }
+        Self { name, sent: None, progress, events, has_sent_item: false }
     }
 
     /// Returns whether the feed's positions are part of the ids. A further feed can resume only if it has events.
@@ -82,7 +79,7 @@ impl Source {
     /// Returns the step for the result of a poll. The caller has to send its position, if it has one.
     pub(super) fn step(&mut self, polled: Poll<Option<Result<Event, FeedError>>>) -> Option<Step> {
         let why = match polled {
-            Poll::Pending => return self.pass(),
+            Poll::Pending => return self.start(),
             Poll::Ready(Some(Ok(event))) => return Some(self.item(event)),
             Poll::Ready(Some(Err(why))) => Some(why),
             Poll::Ready(None) => self.progress.error.take(),
@@ -126,15 +123,13 @@ impl Source {
         self.sent.clone_from(&self.progress.position);
     }
 
-    /// Returns a step for the first position without an item at once, and later ones with the keep-alives.
-    fn pass(&mut self) -> Option<Step> {
-        let has_moved = self.progress.position.is_some() && self.progress.position != self.sent;
-        if !has_moved || self.passed_at.is_some_and(|at| at.elapsed() < KEEP_ALIVE) {
+    /// Returns a step for a position that no item has brought to the client.
+    fn start(&mut self) -> Option<Step> {
+        if self.progress.position.is_none() || self.progress.position == self.sent {
             return None;
         }
-        self.passed_at = Some(Instant::now());
         self.sent.clone_from(&self.progress.position);
-        Some(Step::Passed)
+        Some(Step::Started)
     }
 }
 
