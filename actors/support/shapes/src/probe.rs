@@ -34,6 +34,8 @@ pub(crate) struct Search {
     pub(crate) within: &'static str,
     /// True if the type should behave as it does for JSON.
     pub(crate) is_json: bool,
+    /// True if the type must get no made-up value.
+    pub(crate) avoids_samples: bool,
     /// The fields that a struct gets after [`Step::Missing`].
     pub(crate) offered: Vec<&'static str>,
 }
@@ -180,6 +182,9 @@ impl<'de> Deserializer<'de> for Probe<'_> {
 
     /// Returns a number, because a `Reply` shows itself only by passing that number to the wire.
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if self.search.avoids_samples {
+            return self.end(Kind::Plain("u64"));
+        }
         drop(self.end::<()>(Kind::Plain("u64")));
         visitor.visit_u64(crate::trace::PROBED)
     }
@@ -256,6 +261,9 @@ impl<'de> SeqAccess<'de> for Parts<'_> {
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
         let Step::Index(before @ 1..) = &mut self.0 else { return self.1.enter(seed) };
+        if self.1.search.avoids_samples {
+            return give_up();
+        }
         *before -= 1;
         seed.deserialize(&mut self.1.search.sampler).map(Some)
     }

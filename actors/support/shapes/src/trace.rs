@@ -30,6 +30,7 @@ struct Tracer {
     run: fn(Probe<'_>),
     root: &'static str,
     is_json: bool,
+    avoids_samples: bool,
     path: Vec<Step>,
     /// The unnamed parts that the path leads through, since the last named one.
     open: Vec<Part>,
@@ -48,7 +49,16 @@ pub fn value<T: DeserializeOwned>() -> Type {
 
 /// Returns the type of a value in JSON, and notes the fields that it requires.
 pub fn json<T: DeserializeOwned>() -> Type {
+    // A type may panic at a sample, which must not end the program.
+    if !cfg!(panic = "unwind") {
+        return json_without_samples::<T>();
+    }
     Tracer { is_json: true, ..Tracer::new::<T>() }.finish(&[])
+}
+
+/// Returns the type of a value in JSON, without the required fields and with only the first element of each tuple.
+pub fn json_without_samples<T: DeserializeOwned>() -> Type {
+    Tracer { is_json: true, avoids_samples: true, ..Tracer::new::<T>() }.finish(&[])
 }
 
 /// Returns the names and the type of each field of a struct.
@@ -70,6 +80,7 @@ impl Tracer {
             run: |probe| drop(T::deserialize(probe)),
             root: type_name::<T>(),
             is_json: false,
+            avoids_samples: false,
             path: Vec::new(),
             open: Vec::new(),
             names: BTreeMap::new(),
@@ -91,7 +102,8 @@ impl Tracer {
     fn probe_offering(&self, offered: Vec<&'static str>) -> Option<(Part, Option<&'static str>)> {
         let unplugged = Arc::new(Unplugged::default());
         let wire: Arc<dyn Wire> = unplugged.clone();
-        let mut search = Search { is_json: self.is_json, offered, ..Search::default() };
+        let Self { is_json, avoids_samples, .. } = *self;
+        let mut search = Search { is_json, avoids_samples, offered, ..Search::default() };
         for _ in 0..ATTEMPTS_MAX {
             search.within = self.root;
             let probe = Probe { path: &self.path, search: &mut search };
@@ -177,8 +189,7 @@ impl Tracer {
             Kind::Struct(names) => {
                 let mut fields =
                     self.named(names, |index, name| vec![Step::Field(name), Step::Index(index)]);
-                // A type may panic at a sample, which must not end the program.
-                if self.is_json && cfg!(panic = "unwind") {
+                if self.is_json && !self.avoids_samples {
                     self.find_required(&mut fields);
                 }
                 Shape::Fields(fields)

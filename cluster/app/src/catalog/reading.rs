@@ -95,6 +95,12 @@ impl Reading<'_> {
                 }
             }
             (Fields(old), Builtin("bytes", _)) if is_tuple(old) && are_all(old, "u8") => {}
+            // With `panic = "abort"`, an array shows only its first element.
+            (Fields(old), Builtin("bytes", _))
+                if is_tuple(old) && are_all(&old[..1], "u8") && are_all(&old[1..], OPAQUE) =>
+            {
+                self.note(false, change);
+            }
             // JSON reads a list into a struct by position.
             (Fields(old), Fields(new)) if is_tuple(old) && old.len() == new.len() => {
                 for (index, (old, new)) in old.iter().zip(new).enumerate() {

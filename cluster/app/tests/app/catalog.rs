@@ -1,6 +1,7 @@
 //! The catalog: a start compares the program with the one that has written the data.
 
 mod edits;
+mod samples;
 mod shops;
 mod values;
 
