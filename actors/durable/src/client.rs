@@ -143,7 +143,7 @@ impl Client {
     fn request(&self, draft: Draft<'_>) -> Result<Request, String> {
         let Draft { key, id, message, is_tell, position, .. } = draft;
         let (key, message) = (limits::name("key", key)?, message?);
-        let id = id.map(|id| limits::name("id", id)).transpose()?;
+        let id = id.map(limits::id).transpose()?;
         let once = id.map(|id| (id, (json::digest(&message) ^ u64::from(is_tell)).cast_signed()));
         let token = self.shared.random();
         Ok(Request {

@@ -9,6 +9,12 @@ pub(crate) const COMPARE_WITHIN: Duration = Duration::from_secs(1);
 /// Maximum length of a key, an id and the name of a reminder.
 pub const KEY_BYTES_MAX: usize = 256;
 
+/// Maximum length of an id with its salts. An entry of PostgreSQL's index holds it beside the kind and the key.
+const SALTED_ID_BYTES_MAX: usize = 1024;
+
+/// The number of hexadecimal digits of the salt in a turn's id. A slash precedes them.
+const SALT_DIGITS: usize = 16;
+
 /// Maximum length of a state, a message, an answer and an event, as JSON: 1 MiB.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
 
@@ -35,12 +41,24 @@ const REASON_BYTES_MAX: usize = 2000;
 /// The last time that is stored: the end of the year 9999.
 const TIME_MAX: i64 = 253_402_300_799_000;
 
-/// Checks a key, an id or a name.
+/// Checks a key or a name.
 pub(crate) fn name(what: &str, text: &str) -> Result<Arc<str>, String> {
+    bounded(what, text, KEY_BYTES_MAX)
+}
+
+/// Checks a caller's id. Each turn that has passed its own id on may have added a salt, which does not count.
+pub(crate) fn id(text: &str) -> Result<Arc<str>, String> {
+    let is_salt =
+        |part: &&str| part.bytes().take_while(u8::is_ascii_hexdigit).count() >= SALT_DIGITS;
+    let salts = text.split('/').skip(1).filter(is_salt).count();
+    bounded("id", text, SALTED_ID_BYTES_MAX.min(KEY_BYTES_MAX + salts * (1 + SALT_DIGITS)))
+}
+
+fn bounded(what: &str, text: &str, bytes_max: usize) -> Result<Arc<str>, String> {
     match text.len() {
         0 => Err(format!("the {what} is empty")),
-        bytes if bytes > KEY_BYTES_MAX => {
-            Err(format!("the {what} has {bytes} bytes, and may have {KEY_BYTES_MAX}"))
+        bytes if bytes > bytes_max => {
+            Err(format!("the {what} has {bytes} bytes, and may have {bytes_max}"))
         }
         _ if text.contains('\0') => Err(format!("the {what} contains the character NUL")),
         _ => Ok(text.into()),

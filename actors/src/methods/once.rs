@@ -26,7 +26,7 @@ pub trait Deduplicates: Interface {}
 
 impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     /// Gives the call to a durable actor an id of at most 256 bytes. Calls with the same key and id take
-    /// effect once, and get the same answer.
+    /// effect once, and get the same answer. The hash at the end of a `turn.id()` does not count toward that length.
     ///
     /// Umbel repeats such a call until its deadline, so it survives the death of a node. It gives up after two
     /// holders have died with the call, which may be the cause. The caller may repeat it, too, for as long as the

@@ -108,6 +108,23 @@ async fn a_key_an_id_or_a_message_that_cannot_be_stored_is_not_sent() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_hashes_of_turns_do_not_count_toward_the_length_of_an_id() {
+    let stage = Stage::<false>::new().await;
+    let hashed = |bytes: usize, hashes: usize| {
+        format!("{}{}-1", "x".repeat(bytes - 2), "/0123456789abcdef".repeat(hashes))
+    };
+    for id in [hashed(KEY_BYTES_MAX, 1), hashed(KEY_BYTES_MAX, 2)] {
+        for _ in 0..2 {
+            stage.actors.ask_once("a", &id, vec![push(1)]).await.unwrap();
+        }
+    }
+    assert_eq!(stage.runs("a").len(), 2);
+    for id in [hashed(KEY_BYTES_MAX + 1, 1), hashed(KEY_BYTES_MAX, 46)] {
+        assert!(matches!(stage.actors.tell_once("a", &id, vec![]).await, Err(Invalid(_))), "{id}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_shutdown_commits_the_running_turns_and_refuses_the_waiting_ones() {
     let stage = Stage::new().await;
     let ask = |text| stage.actors.ask("a", vec![Sleep(SECOND), push(text)]);
