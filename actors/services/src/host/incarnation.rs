@@ -85,7 +85,9 @@ impl<S: Service> Incarnation<S> {
             let reply = match method == crate::message::OUTCOME_OF {
                 false => reply,
                 true => match self.deduplicator.lock().look_up(now, id, reply) {
-                    Admitted::New(reply) | Admitted::TooMany(reply) => reply,
+                    Admitted::New(reply) | Admitted::TooMany(reply) | Admitted::Reused(reply) => {
+                        reply
+                    }
                     Admitted::Joined => return self.shared.record_repeat(),
                     Admitted::Known(reply, outcome) => {
                         self.shared.record_repeat();
@@ -101,10 +103,15 @@ impl<S: Service> Incarnation<S> {
         let deadline = reply.deadline().unwrap_or_else(|| now + options.deadline);
         let reply = match is_repeatable {
             false => reply,
-            true => match self.deduplicator.lock().admit(now, id, reply) {
+            true => match self.deduplicator.lock().admit(now, id, index, reply) {
                 Admitted::New(reply) => reply,
                 Admitted::Joined => return self.shared.record_repeat(),
                 Admitted::TooMany(reply) => return self.refuse(reply, self.busy()),
+                Admitted::Reused(reply) => {
+                    let method = method.into_owned();
+                    let why = "its id was used for another method: choose another id".to_owned();
+                    return self.refuse(reply, CallError::BadRequest { method, why });
+                }
                 Admitted::Known(reply, outcome) => {
                     self.shared.record_repeat();
                     return reply.send(outcome);

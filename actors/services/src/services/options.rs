@@ -122,7 +122,11 @@ impl CallOptions {
 
     /// Sets the id of the request. An instance does not execute a second request with the same id,
     /// but answers it with the outcome of the first, for as long as it
-    /// [stores](crate::HostOptions::remember) that outcome.
+    /// [stores](crate::HostOptions::remember) that outcome. If the second request is for another method,
+    /// it fails with [`CallError::BadRequest`](crate::CallError::BadRequest).
+    ///
+    /// A repeated id gets the stored answer without passing the service's middleware, whatever its arguments
+    /// and headers are. So an id that comes from a client's input must also contain that client's identity.
     #[must_use]
     pub fn id(mut self, id: RequestId) -> Self {
         self.id = Some(id);

@@ -252,6 +252,21 @@ async fn a_repeated_request_is_executed_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_with_the_id_of_another_method_is_refused() {
+    let services = manager();
+    let (host, book) = desk(HostOptions::default());
+    let _desk = services.start(host).await.unwrap().unwrap();
+    let handle = desk_of(&services);
+    let again = || CallOptions::new().id(RequestId(7));
+    book.gate.add_permits(1);
+    assert_eq!(handle.call_with(again(), Wait).await, Ok(1));
+    let why = handle.call_with(again(), Work(1)).await.unwrap_err();
+    assert!(matches!(&why, CallError::BadRequest { method, .. } if method == "work"), "{why}");
+    assert_eq!(handle.call_with(again(), Wait).await, Ok(1));
+    assert_eq!(book.executed(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn under_overload_a_service_completes_nearly_its_full_capacity_in_time() {
     // Ten workers that take 100 ms for each request complete 100 requests per second. Callers wait
     // for 5 s, which is much less than a full queue takes.
