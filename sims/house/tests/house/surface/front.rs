@@ -27,8 +27,11 @@ fn types(modules: &Modules) -> Vec<String> {
 
 #[test]
 fn a_type_counts_unless_only_advanced_shows_it() {
-    let umbel = "pub mod advanced { pub use low::*; }
-        pub mod http { #[doc(hidden)] pub use low::*; pub use low::{Problem, BYTES_MAX, sse}; }";
+    let umbel = "pub mod advanced { pub use umbel_low::*; }
+        pub mod http { #[doc(hidden)] pub use umbel_low::*; pub use umbel_low::{Problem, BYTES_MAX, sse}; }";
     let low = "pub struct Problem; pub struct Server; pub const BYTES_MAX: u8 = 1; pub fn sse() {}";
-    assert_eq!(types(&Modules::parse(&[("umbel", umbel), ("low", low)])), ["low::Problem"]);
+    assert_eq!(
+        types(&Modules::parse(&[("umbel", umbel), ("umbel_low", low)])),
+        ["umbel_low::Problem"]
+    );
 }
