@@ -1,6 +1,6 @@
-//! All names of each module, including those that few programs need.
+//! The names that few programs need.
 //!
-//! A module at the top, such as `umbel::http`, shows what most programs use of it. The module of the same name here shows
+//! Several modules at the top, such as `umbel::http`, show only what most programs use. Their namesakes here show
 //! everything. Both paths lead to the same items, so `umbel::http::HttpServer` is `umbel::advanced::http::HttpServer`.
 //!
 //! | to | see |

@@ -6,7 +6,7 @@
 //!
 //! The guide is `docs/guides/agents/first-agent.md` in the repository.
 //!
-//! [`advanced::agents`](crate::advanced::agents) has all names of this module.
+//! [`advanced::agents`](crate::advanced::agents) has all other names for agents.
 
 #[doc(hidden)]
 pub use crate::advanced::agents::*;

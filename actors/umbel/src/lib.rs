@@ -38,19 +38,23 @@
 //! # fn main() {}
 //! ```
 //!
-//! Start it in three terminals, and the processes form a cluster. [`App`] starts and stops all parts of a program, and
-//! [`AppBuilder`](app::AppBuilder) lists what you can add to it. The manual is the folder `docs` of the repository.
+//! `curl 127.0.0.1:8080 -d first` counts a visit with the id `first`. Start the program in three terminals, and its processes
+//! form a cluster.
+//!
+//! [`App`] starts and stops all parts of a program, and [`AppBuilder`](app::AppBuilder) lists what you can add to it. The
+//! manual is the folder `docs` of the repository.
 //!
 //! # How do I write an actor?
 //! Put [`#[actor]`](actor) above an `impl`. The actor's state is `self`, and each `pub` method is a message. The actor runs one
 //! method at a time, so it needs no lock. For `Counter`, the attribute generates the handle `CounterRef`.
 //!
-//! With the option `durable`, there is one actor for each key, and [`App::get`] returns its handle. Each call commits the state to
+//! With the option `durable`, there is one actor for each key, and [`App::get`] returns its handle. A call commits its changes to
 //! SQLite or PostgreSQL. Without that option, the state is in memory.
 //!
 //! # How do I call it, and what if that fails?
 //! A method of the handle returns a [`Call`](methods::Call). Await it for the answer, or `tell` it and go on. Its
-//! [`Error`](methods::Error) says whether the method has run. A call to a durable actor is safe to repeat if `once` gives it an id.
+//! [`Error`](methods::Error) says whether the method may have run. A call to a durable actor is safe to repeat if `once` gives
+//! it an id.
 //!
 //! In an HTTP handler, `?` turns that error into a [`Problem`](http::Problem) with the right status. Routes, extractors and
 //! middleware are those of axum: see [`http`].
@@ -72,7 +76,8 @@
 //! impl Trial {
 //!     pub fn open(&mut self, turn: &mut Turn<Self>) {
 //!         self.is_open = true;
-//!         turn.remind("end", When::After(Duration::from_secs(30 * 24 * 3600)), turn.me().close());
+//!         let month = Duration::from_secs(30 * 24 * 3600);
+//!         turn.remind("end", When::After(month), turn.me().close());
 //!     }
 //!
 //!     pub fn close(&mut self) {
@@ -88,7 +93,7 @@
 //! event once to tables of your own, which you query through [`App::database`]. To show changes in a browser, see [`live`].
 //!
 //! # What happens when an actor panics?
-//! A durable actor loses that one call, and keeps its committed state. An actor in memory stops, and its [`Supervisor`] starts
+//! A durable actor fails that one call, and keeps its committed state. An actor in memory stops, and a [`Supervisor`] can start
 //! another, with the [strategies](Strategy) of Erlang/OTP. This program needs no feature, node or database:
 //!
 //! ```
@@ -126,7 +131,7 @@
 //!
 //! # How do I reach an actor on another node?
 //! Durable actors spread over the nodes by themselves. An actor in memory needs the option `remote`, and a name in the registry.
-//! The registry checks its health, and callers find only healthy actors.
+//! The registry checks its health, and callers get the healthy actors. This needs the features `app` and `ownership`.
 //!
 //! ```no_run
 //! # #[cfg(all(feature = "app", feature = "ownership"))] mod example {
@@ -165,7 +170,7 @@
 //! [`services`] answer requests in parallel, with retries and middleware. [`modules`] are parts of a large program that reload
 //! separately. [`agents`] let a language model use tools. [`code`] and [`sandboxes`] run untrusted programs.
 //!
-//! These pages show the names that most programs need. **[`advanced`] has all names**, such as those for a program without an `App`.
+//! These pages show the names that most programs need. **[`advanced`] has the others**, such as those for a program without an `App`.
 //!
 //! # Which features do I need?
 //! No feature is enabled by default.
