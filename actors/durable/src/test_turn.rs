@@ -107,6 +107,16 @@ impl<A: Durable> TestTurn<A> {
         Self(turn)
     }
 
+    /// Makes this turn an attempt at a message that is tried again if it fails. Attempts count from 1.
+    ///
+    /// Without this call, the turn is the first and [last attempt](Turn::is_last_attempt), as for a caller that waits.
+    #[must_use]
+    pub fn early_attempt(mut self, attempt: u32) -> Self {
+        let start = &mut self.0.record.start;
+        (start.attempt, start.is_last_attempt) = (attempt, false);
+        self
+    }
+
     /// Returns the recorded events, in order.
     ///
     /// # Panics

@@ -67,6 +67,14 @@ async fn a_test_turn_shows_forgotten_reminders_and_a_deletion() {
     assert!(turn.is_deleted() && turn.has_forgotten("other"));
 }
 
+#[tokio::test]
+async fn a_test_turn_is_the_last_attempt_unless_it_is_made_an_early_one() {
+    let turn = TestTurn::<Loan>::new("ada");
+    assert_eq!((turn.attempt(), turn.is_last_attempt()), (1, true));
+    let turn = turn.early_attempt(3);
+    assert_eq!((turn.attempt(), turn.is_last_attempt()), (3, false));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_test_turn_has_the_clock_of_its_system_and_the_resources_of_its_options() {
     let system = System::builder("test").clock(Paused::new()).start();
