@@ -149,7 +149,8 @@ pub mod __private {
     pub mod feeds {
         pub use crate::live::error::stopped;
         pub use crate::live::position::{
-            client_position, entry_of, fallback_of, false_position, format_position, parse_position,
+            client_position, entry_of, fallback_of, false_position, format_position, has_entry,
+            parse_position,
         };
         pub use crate::live::progress::Reporter;
     }

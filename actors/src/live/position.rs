@@ -138,6 +138,13 @@ pub fn entry_of(id: &Position, label: Option<u32>) -> Option<Position> {
     (!entry.text.is_empty()).then(|| entry.with(None))
 }
 
+/// Returns whether a [`client_position`] has an entry with this label, even an empty one.
+#[must_use]
+pub fn has_entry(id: &Position, label: u32) -> bool {
+    let Some(Provenance::Client { further, .. }) = id.provenance.as_deref() else { return false };
+    further.iter().any(|it| it.0 == label)
+}
+
 /// Returns a position of format 1 that each feed refuses.
 #[must_use]
 pub fn false_position() -> Position {

@@ -21,7 +21,7 @@ use futures_util::{FutureExt, Stream, StreamExt};
 use serde_json::{Value, json};
 use tokio::task::coop::poll_proceed;
 use tokio::time::{Sleep, sleep};
-use umbel_actors::__private::feeds::entry_of;
+use umbel_actors::__private::feeds::{entry_of, has_entry};
 use umbel_actors::live::{FeedError, Item, Position};
 
 pub use self::server_sent::{SseResponse, sse};
@@ -128,10 +128,23 @@ impl Feeds {
             && !self.sources.iter().any(Source::is_lost)
     }
 
+    /// Returns whether a client's id has another number of feeds under one name. Only their order tells those apart,
+    /// so one could otherwise take the position of another.
+    fn has_other_namesakes(&self, id: &Position) -> bool {
+        self.sources.iter().skip(1).any(|source| {
+            let count = self.sources.iter().filter(|it| it.name == source.name).count();
+            let has = |namesakes| has_entry(id, label(source.name, namesakes));
+            has(count) || (has(0) && !has(count - 1))
+        })
+    }
+
     fn poll_source(&mut self, index: usize, context: &mut Context<'_>) -> Poll<Option<Event>> {
         let polled = self.sources[index].poll(context);
         // A feed that has not begun yet must keep its entry in the ids.
         if let Some(id) = self.sources[index].progress.client_id.take() {
+            if self.has_other_namesakes(&id) {
+                return self.reset("invalid");
+            }
             for source in self.sources.iter_mut().filter(|it| it.sent.is_none()) {
                 source.sent = entry_of(&id, source.progress.label);
             }

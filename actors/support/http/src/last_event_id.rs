@@ -36,6 +36,17 @@ pub struct LastEventId {
 }
 
 impl LastEventId {
+    /// Returns the start after the client's last event. A new client begins at `otherwise`, such as the position of a
+    /// state that it has loaded.
+    #[must_use]
+    pub fn or(self, otherwise: impl Into<Start>) -> Start {
+        if self.main.is_none() && self.further.is_empty() {
+            return otherwise.into();
+        }
+        let main = self.main.unwrap_or_else(|| "".into());
+        Start::After(client_position(&main, self.further, otherwise.into()))
+    }
+
     /// Returns the start after the client's last event. A new client gets up to `count` stored events.
     #[must_use]
     pub fn or_latest(self, count: usize) -> Start {
@@ -52,14 +63,6 @@ impl LastEventId {
     #[must_use]
     pub fn position(&self) -> Option<&Position> {
         self.main.as_ref()
-    }
-
-    fn or(self, otherwise: Start) -> Start {
-        if self.main.is_none() && self.further.is_empty() {
-            return otherwise;
-        }
-        let main = self.main.unwrap_or_else(|| "".into());
-        Start::After(client_position(&main, self.further, otherwise))
     }
 
     /// Reads the entries from the end, because a program's own position may contain a comma.

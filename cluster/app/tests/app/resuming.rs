@@ -37,6 +37,10 @@ impl Room {
             turn.record(&line);
         }
     }
+
+    pub fn title(&self, turn: &Turn<Self>) -> String {
+        turn.key().to_owned()
+    }
 }
 
 struct Site {
@@ -221,6 +225,46 @@ async fn each_feed_resumes_at_its_own_position_even_if_two_follow_one_actor() {
     }
     events.sort();
     assert_eq!(events, ["inbox 12", "inbox 13", "large 4", "large 5", "message 4", "message 5"]);
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_page_follows_two_loaded_states_from_their_positions_and_then_from_its_id() {
+    let (site, mut page) = (Site::start(Router::new()).await, Page::default());
+    let [board, inbox] = ["board", "inbox"].map(|it| site.app.get::<Room>(it));
+    site.say("board", [1]).await;
+    site.say("inbox", [11]).await;
+    let (_, in_board) = board.title().with_position().await.unwrap();
+    let (_, in_inbox) = inbox.title().with_position().await.unwrap();
+    let respond = |last: &LastEventId| {
+        sse(board.events(last.clone().or(in_board.clone())))
+            .and("inbox", inbox.events(last.clone().or(in_inbox.clone())))
+    };
+    for (line, mail) in [(2, 12), (3, 13)] {
+        site.say("board", [line]).await;
+        site.say("inbox", [mail]).await;
+        page.connect(respond).await;
+        assert_eq!(page.take(2).await, [format!("inbox {mail}"), format!("message {line}")]);
+    }
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_page_gets_reset_if_the_number_of_feeds_with_one_name_has_changed() {
+    let site = Site::start(Router::new()).await;
+    site.say("board", 1..=3).await;
+    let respond = |last: &LastEventId, count: u32| {
+        (0..count).fold(sse(site.events("empty", last, 50)), |response, least| {
+            response.and("large", above(least, site.events("board", last, 1)))
+        })
+    };
+    for count in [1, 3] {
+        let mut page = Page::default();
+        page.connect(|last| respond(last, 2)).await;
+        assert_eq!(page.take(2).await, ["large 3", "large 3"]);
+        page.connect(|last| respond(last, count)).await;
+        assert_eq!(page.take(1).await, [r#"reset {"reason":"invalid"}"#]);
+    }
     site.stop().await;
 }
 
