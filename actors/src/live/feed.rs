@@ -46,10 +46,10 @@ impl<T: Send + 'static> Feed<T> {
     /// reader gets the items that are ready, and then [`FeedError::Interrupted`]. This includes the feeds of its start
     /// hook and of its piped work. A watched method that panics interrupts only the feeds of that call.
     ///
-    /// A handler that fails drops its senders first. So another thread sees the feed complete only when the running
-    /// handler returns or awaits, and a handler must not block its thread on such a reader.
+    /// A reader on another thread sees the end only after the running handler returns or awaits, because that handler
+    /// may still fail. If a handler blocks its thread on such a reader, use [`Feed::channel`].
     ///
-    /// For that case, and for items from another task or actor, use [`Feed::channel`]. It notices the failure of its sender.
+    /// Use a channel also for items from another task or actor. It notices the failure of its sender.
     pub fn new(items: impl Stream<Item = T> + Send + 'static) -> Self {
         Self::of_results(Source::new(items.boxed(), Origin::current()))
     }

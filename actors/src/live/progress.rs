@@ -1,7 +1,8 @@
 //! The exchange between a response and the feeds of events that it polls.
 //!
 //! A user's adapters stand between the two, and may drop, delay or mix events. An event that a filter has dropped looks like
-//! one that was collected for a later item. So a feed reports only its start, and then only items move the position.
+//! one that was collected for a later item. So a feed reports only its start. Then only items and skipped events
+//! move the position.
 
 use std::cell::RefCell;
 use std::mem::take;

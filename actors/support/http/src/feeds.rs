@@ -118,7 +118,19 @@ impl Feeds {
         if self.has_begun {
             return Some(BEGUN.into());
         }
-        format_id(self.sources[0].sent.as_ref(), self.sources.iter().filter_map(Source::entry))
+        format_id(
+            self.sources[0].sent.as_ref(),
+            self.sources.iter().filter_map(|it| self.entry(it)),
+        )
+    }
+
+    /// Returns the entry of a further feed. Feeds of one name all have one or none, so that the id has their number.
+    fn entry(&self, source: &Source) -> Option<(u32, Position)> {
+        source.entry().or_else(|| {
+            let label = source.progress.label?;
+            let mut namesakes = self.sources.iter().filter(|it| it.name == source.name);
+            namesakes.any(|it| it.entry().is_some()).then(|| (label, "".into()))
+        })
     }
 
     /// Returns whether a new request would go on where this response is.

@@ -36,8 +36,9 @@ pub struct LastEventId {
 }
 
 impl LastEventId {
-    /// Returns the start after the client's last event. A new client begins at `otherwise`, such as the position of a
-    /// state that it has loaded.
+    /// Returns the start after the client's last event. A client without a position in this feed begins at `otherwise`.
+    ///
+    /// Pass the position of a state that the page has loaded, and sends in the URL of each request.
     #[must_use]
     pub fn or(self, otherwise: impl Into<Start>) -> Start {
         if self.main.is_none() && self.further.is_empty() {

@@ -269,6 +269,23 @@ async fn a_page_gets_reset_if_the_number_of_feeds_with_one_name_has_changed() {
 }
 
 #[tokio::test]
+async fn a_page_resumes_if_only_one_of_two_feeds_with_one_name_has_positions() {
+    let (site, mut page) = (Site::start(Router::new()).await, Page::default());
+    let respond = |last: &LastEventId| {
+        sse(site.events("board", last, 50))
+            .and("news", site.events("news", last, 50))
+            .and("news", stream::pending::<Result<u32, FeedError>>())
+    };
+    for (line, news) in [(1, 11), (2, 12)] {
+        site.say("board", [line]).await;
+        site.say("news", [news]).await;
+        page.connect(respond).await;
+        assert_eq!(page.take(2).await, [format!("message {line}"), format!("news {news}")]);
+    }
+    site.stop().await;
+}
+
+#[tokio::test]
 async fn a_feed_that_has_not_begun_keeps_its_position_in_the_id() {
     let (site, mut page) = (Site::start(Router::new()).await, Page::default());
     let both = |last: &LastEventId| {

@@ -26,7 +26,8 @@ pub struct SseResponse(Feeds);
 /// Each item is one message with JSON. A [`Recorded`](umbel_actors::live::Recorded) item has an id,
 /// from which [`LastEventId`](crate::LastEventId) resumes all feeds of events, also through a filter.
 /// A feed resumes after its last item, so it reads the events again that an adapter has dropped or
-/// collected since then. The feeds are dropped when the connection closes.
+/// collected since then. After `skipped`, it resumes behind the skipped event. The feeds are dropped
+/// when the connection closes.
 ///
 /// A reload and a shutdown only end the response to a GET, so that the browser reconnects. So do an
 /// interrupted feed, and 10,000 stored events of the main feed or 16 MiB of them, if the client can
