@@ -116,7 +116,10 @@ impl AppBuilder {
         let settings = Settings::new(self.own.name.clone(), place, self.config.take(), forced)?;
         #[cfg(feature = "durable")]
         let settings = Settings {
-            accepted: take(&mut self.accepted),
+            accepted: take(&mut self.accepted)
+                .into_iter()
+                .chain(settings.app.accept_changes.clone())
+                .collect(),
             reports_unique_violations: self.reports_unique_violations,
             ..settings
         };

@@ -6,6 +6,7 @@
 mod check;
 mod defaults;
 mod entry;
+mod indexes;
 mod reading;
 mod review;
 mod rows;
@@ -37,7 +38,8 @@ impl AppBuilder {
     /// Lets the application start after a change that the catalog has refused. The error has the value for `change`.
     ///
     /// That value stands for one version of one kind, projection or subscription, so a later change is checked again.
-    /// Remove the call when the program has started on all its databases.
+    /// Remove the call when the program has started on all its databases. The setting `app.accept_changes` does the same
+    /// without a new build.
     pub fn accept_change(mut self, change: impl Into<String>) -> Self {
         self.accepted.insert(change.into());
         self

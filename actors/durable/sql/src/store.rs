@@ -162,8 +162,8 @@ impl SqlStore {
         })
     }
 
-    /// Refuses a call whose new state violates a unique index that the program has added to `umbel_state`. This
-    /// also holds for all clones of the store.
+    /// Reports to the caller that a new state violates a unique index that the program has added to `umbel_state`.
+    /// This also holds for all clones of the store.
     ///
     /// The caller gets [`NotUnique`](umbel_durable::DurableError::NotUnique), which `?` in a route turns into status
     /// 409. By default it gets [`Failed`](umbel_durable::DurableError::Failed) with the database's text, as after a

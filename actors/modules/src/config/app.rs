@@ -18,6 +18,7 @@ pub struct AppSection {
     pub start_within: Option<Duration>,
     #[serde(deserialize_with = "optional_duration")]
     pub shutdown_within: Option<Duration>,
+    pub accept_changes: Vec<String>,
 }
 
 /// The value of `app.mode`.

@@ -25,6 +25,8 @@ pub(super) struct Problem {
     pub(super) text: String,
     /// The names of the outermost variant, which for a message is its method. Empty if the type is no enum.
     pub(super) variant: Vec<String>,
+    /// True if it matters even without a stored message of that method.
+    pub(super) is_about_new_calls: bool,
 }
 
 struct Reading<'a> {
@@ -156,6 +158,12 @@ impl Reading<'_> {
                 },
             });
         }
+        // An argument with `#[default]` is not written while it has that value, but a field inside an argument is.
+        if self.role == Role::Message && self.path.len() > 1 {
+            for field in added.iter().filter(|it| it.is_required != Some(true)) {
+                self.within(field.names.join("|"), Self::changed_calls);
+            }
+        }
         for field in added.into_iter().filter(|it| it.is_required != Some(false)) {
             let advice = if self.role == Role::Message && self.path.len() == 1 {
                 "#[default]"
@@ -168,6 +176,15 @@ impl Reading<'_> {
                 }
                 None => it.note(false, format!("is new; make sure that it has `{advice}`")),
             });
+        }
+    }
+
+    fn changed_calls(&mut self) {
+        let what = "is new; make sure that it has `skip_serializing_if`, or a call that is repeated across this release \
+                    counts as another call, and gives its messages other ids";
+        self.note(false, what.to_owned());
+        if let Some(problem) = self.problems.last_mut() {
+            problem.is_about_new_calls = true;
         }
     }
 
@@ -201,7 +218,8 @@ impl Reading<'_> {
 
     fn member(&mut self, old: &Member, new: &Member) {
         for name in old.names.iter().filter(|it| !new.names.contains(it)) {
-            self.note(false, format!("has lost the name `{name}`"));
+            let what = format!("has lost the name `{name}`, which stored data may still have");
+            self.note(self.role != Role::Delivery, what);
         }
         if (old.is_required, new.is_required) == (Some(false), Some(true)) {
             self.note(false, "has lost its default".to_owned());
@@ -245,7 +263,8 @@ impl Reading<'_> {
         };
         let path: String = self.path.iter().map(|it| format!(".{it}")).collect();
         let text = format!("`{root}{path}` {what}");
-        self.problems.push(Problem { is_certain, text, variant: self.variant.clone() });
+        let variant = self.variant.clone();
+        self.problems.push(Problem { is_certain, text, variant, is_about_new_calls: false });
     }
 }
 

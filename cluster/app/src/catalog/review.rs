@@ -6,6 +6,7 @@ use umbel_shapes::shape::{Shape, Type};
 
 use super::defaults;
 use super::entry::{Entry, Name};
+use super::indexes::Index;
 use super::reading::{self, Problem, Role, has_all_names};
 
 pub(super) type Entries = BTreeMap<Name, Entry>;
@@ -35,6 +36,8 @@ pub(super) struct Usage {
     /// The methods of the first stored messages. A message that names none has the empty text.
     pub(super) methods: BTreeSet<String>,
     pub(super) has_more_mail: bool,
+    /// The unique indexes that name the kind.
+    pub(super) indexes: Vec<Index>,
 }
 
 /// The outcome of a comparison.
@@ -149,6 +152,8 @@ impl Change<'_> {
         let is_compared = self.stage == Stage::Late && new.name.is_kind();
         if let Some(old) = stored.filter(|old| old.version != new.version && !is_compared) {
             findings.compare(old, new, usage(new));
+            // The check before a deploy has not run the migrations, which may replace the index.
+            findings.compare_indexes(old, new, usage(new), self.stage == Stage::Early);
         }
         // A name that has run without an entry is older than the catalog.
         if stored.map_or(!usage(new).has_run(&new.name), |old| old.is_removed) {
@@ -306,12 +311,14 @@ impl Findings {
                 );
             }
         }
-        for Problem { is_certain, text, variant } in
+        for Problem { is_certain, text, variant, is_about_new_calls } in
             problems(Role::Message, &before.message, &now.message)
         {
             let is_stored =
                 usage.methods.iter().any(|it| variant.is_empty() || variant.contains(it));
-            if is_stored || usage.has_more_mail {
+            if is_about_new_calls {
+                self.add(false, text);
+            } else if is_stored || usage.has_more_mail {
                 let text = format!(
                     "{text}. Keep the old form until no message, reminder or dead letter has it"
                 );
@@ -328,6 +335,23 @@ impl Findings {
             }
         }
     }
+
+    /// Finds the unique indexes that would no longer see each value of their fields.
+    fn compare_indexes(&mut self, old: &Entry, new: &Entry, usage: &Usage, has_migrated: bool) {
+        let Some((before, now)) = old.version.state.as_ref().zip(new.version.state.as_ref()) else {
+            return;
+        };
+        let is_rollback = old.known.contains(&new.version.digest(Role::State));
+        for Index { name, .. } in usage.indexes.iter().filter(|it| it.loses_a_field(before, now)) {
+            self.add(
+                has_migrated && !is_rollback,
+                format!(
+                    "a field in the unique index `{name}` has another name or a new alias, or was removed, so the index can miss \
+                     duplicates. In a migration, replace it with one on `coalesce` of all the field's names"
+                ),
+            );
+        }
+    }
 }
 
 impl Review {
@@ -339,7 +363,7 @@ impl Review {
             self.warnings.extend(certain.iter().map(|text| format!("{name} is accepted: {text}")));
         } else if !certain.is_empty() {
             self.refusals.push(format!(
-                "{name}: {}.\n  If the change is intended, add `.accept_change({:?})` to `App::builder`.",
+                "{name}: {}.\n  If the change is intended, add `.accept_change({:?})` to `App::builder`, or list that value in `app.accept_changes`.",
                 certain.join(".\n  "),
                 entry.change(),
             ));

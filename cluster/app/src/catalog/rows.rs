@@ -11,6 +11,7 @@ use umbel_modules::Failure;
 use umbel_shapes::shape::word;
 
 use super::entry::{Entry, Name};
+use super::indexes::Index;
 use super::review::{Change, Entries, Program, Review, Stage, Usage};
 use crate::stored::{inbox_kind, topic_kind};
 
@@ -38,6 +39,14 @@ const USAGE: &str = "SELECT
 
 const MAIL: &str = "SELECT substr(CAST(message AS TEXT), 1, 300) FROM umbel_mail
     WHERE kind = $1 ORDER BY shard, due LIMIT $2";
+
+/// Each returns the name and the definition of each unique index on the states. The first is for PostgreSQL.
+const INDEXES: [&str; 2] = [
+    "SELECT CAST(CAST(indexrelid AS regclass) AS TEXT), pg_get_indexdef(indexrelid) FROM pg_index
+    WHERE indrelid = CAST('umbel_state' AS regclass) AND indisunique",
+    "SELECT name, sql FROM sqlite_schema
+    WHERE sql IS NOT NULL AND name IN (SELECT name FROM pragma_index_list('umbel_state') WHERE \"unique\")",
+];
 
 /// The entries of one application.
 pub(super) struct Rows<'a> {
@@ -139,6 +148,11 @@ async fn usage(
     };
     let counts = database.query_as(USAGE).bind(own.clone()).bind(source).bind(cursor);
     let (states, events, cursors): (i64, i64, i64) = counts.fetch_one(&mut *connection).await?;
+    let indexes = INDEXES[usize::from(database.kind() != DatabaseKind::Postgres)];
+    let indexes: Vec<(String, String)> =
+        database.query_as(indexes).fetch_all(&mut *connection).await?;
+    let indexes = indexes.into_iter().map(|(name, definition)| Index::new(name, &definition));
+    let indexes = indexes.filter(|it| name.is_kind() && it.is_of_kind(&own)).collect();
     let mail = database.query_scalar(MAIL).bind(own).bind(MAIL_MAX as i64);
     let mail: Vec<String> = mail.fetch_all(&mut *connection).await?;
     Ok(Usage {
@@ -147,6 +161,7 @@ async fn usage(
         has_cursor: cursors > 0,
         methods: mail.iter().map(|it| method(it).unwrap_or_default()).collect(),
         has_more_mail: mail.len() == MAIL_MAX,
+        indexes,
     })
 }
 

@@ -1,6 +1,7 @@
 //! The catalog: a start compares the program with the one that has written the data.
 
 mod edits;
+mod indexes;
 mod samples;
 mod shops;
 mod values;
@@ -16,6 +17,7 @@ use umbel::database::sqlx;
 use umbel_testkit::log::Warnings;
 use umbel_testkit::postgres::Server;
 
+use self::indexes::a_new_alias_is_refused_until_the_unique_index_reads_both_names;
 use self::shops::{Shop, Subscriber, client, first, ticket};
 use self::values::{Debt, Flat, Owed, Priced, Version, WithQuantity};
 use crate::fixture::{self, SHORT_LEASE, stop};
@@ -134,6 +136,7 @@ macro_rules! on_both {
 on_both!(
     the_check_refuses_what_the_start_refuses_and_writes_nothing,
     the_rows_of_format_1_are_written_and_read,
+    a_new_alias_is_refused_until_the_unique_index_reads_both_names,
 );
 
 #[tokio::test]

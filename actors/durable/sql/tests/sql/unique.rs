@@ -21,7 +21,7 @@ fn state(email: &str) -> State {
     State { format: 1, json: format!(r#"{{"email":"{email}"}}"#).into() }
 }
 
-/// Starts a bank that refuses duplicates, and in which `ada` has [`EMAIL`].
+/// Starts a bank that reports unique violations, and in which `ada` has [`EMAIL`].
 async fn bank(site: &Site, options: Options) -> Bank {
     let store = site.open().await.report_unique_violations();
     site.execute(INDEX).await;

@@ -72,6 +72,7 @@ fn edits() -> Vec<(&'static str, Edit)> {
         ("a field is renamed", state::<Debt, Owed>(debt(), Refused("`state.debt` is now named `owed`, without `#[serde(rename = \"debt\")]`"))),
         ("a field keeps its stored name", state::<Debt, KeptName>(debt(), Reads(debt()))),
         ("a field keeps an alias", state::<Debt, Aliased>(debt(), Reads(json!({ "owed": 1000, "note": "late" })))),
+        ("a field loses its alias", state::<Aliased, Owed>(json!({ "owed": 1000, "note": "late" }), Refused("has lost the name `debt`"))),
         ("a field with a default is added", state::<OnlyDebt, Debt>(json!({ "debt": 1 }), Reads(json!({ "debt": 1, "note": "" })))),
         ("an option is added", state::<Debt, WithOption>(debt(), Reads(json!({ "debt": 1000, "note": "late", "limit": null })))),
         ("a field without a default is added", state::<Debt, WithLimit>(debt(), Refused("`state.limit` is new, and has no `#[serde(default)]`"))),

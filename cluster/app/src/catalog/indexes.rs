@@ -1,0 +1,54 @@
+//! The unique indexes that a program has added to `umbel_state`. One that misses a stored name of its field admits duplicates.
+
+use std::collections::BTreeSet;
+
+use umbel_shapes::shape::{Member, Shape, Type};
+
+/// A unique index, as far as the quoted texts of its definition show it.
+pub(super) struct Index {
+    pub(super) name: String,
+    /// The quoted texts, and the parts of each path such as `$.address.city` or `{address,city}`.
+    words: BTreeSet<String>,
+}
+
+impl Index {
+    pub(super) fn new(name: String, definition: &str) -> Self {
+        let texts = definition.split('\'').skip(1).step_by(2);
+        let words = texts.flat_map(|it| it.split(['$', '.', '{', '}', ',', '"', '[']).chain([it]));
+        Self { name, words: words.map(str::to_owned).collect() }
+    }
+
+    pub(super) fn is_of_kind(&self, kind: &str) -> bool {
+        self.words.contains(kind)
+    }
+
+    /// Returns whether this index reads fewer fields of `new` than of `old` under all their names.
+    pub(super) fn loses_a_field(&self, old: &Type, new: &Type) -> bool {
+        self.fields_of(new).len() < self.fields_of(old).len()
+    }
+
+    /// Returns the names of each field that this index reads under all of them.
+    fn fields_of<'a>(&self, state: &'a Type) -> BTreeSet<&'a [String]> {
+        let mut fields = Vec::new();
+        for shape in state.definitions.values().chain([&state.shape]) {
+            collect_fields(shape, &mut fields);
+        }
+        let names = fields.into_iter().map(|it| it.names.as_slice());
+        names
+            .filter(|all| !all.is_empty() && all.iter().all(|it| self.words.contains(it)))
+            .collect()
+    }
+}
+
+fn collect_fields<'a>(shape: &'a Shape, fields: &mut Vec<&'a Member>) {
+    match shape {
+        Shape::Builtin(_, parts) => parts.iter().for_each(|it| collect_fields(it, fields)),
+        Shape::Fields(members) | Shape::Variants(members) => {
+            if matches!(shape, Shape::Fields(_)) {
+                fields.extend(members);
+            }
+            members.iter().for_each(|it| collect_fields(&it.shape, fields));
+        }
+        Shape::Reply(_) | Shape::Named(_) => {}
+    }
+}

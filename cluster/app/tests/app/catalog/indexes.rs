@@ -1,0 +1,118 @@
+//! Changes that stored values survive, but that alter a unique index or the id of a call.
+
+use serde::{Deserialize, Serialize};
+use umbel::database::Migration;
+
+use super::{Site, change_in, refusal, run};
+use crate::fixture::stop;
+
+const MIGRATIONS: &[Migration] = &[
+    Migration::new(
+        1,
+        "mail",
+        "CREATE UNIQUE INDEX user_mail ON umbel_state ((state->>'mail')) WHERE kind = 'User'",
+    ),
+    Migration::new(
+        2,
+        "email",
+        "DROP INDEX user_mail;
+        CREATE UNIQUE INDEX user_email ON umbel_state (coalesce(state->>'email', state->>'mail')) WHERE kind = 'User'",
+    ),
+];
+
+macro_rules! user {
+    ($module:ident, $(#[$alias:meta])? $field:ident) => {
+        mod $module {
+            #[derive(Default, super::Serialize, super::Deserialize)]
+            pub(super) struct User {
+                $(#[$alias])?
+                $field: String,
+            }
+
+            #[umbel::actor(durable)]
+            impl User {
+                pub fn set(&mut self, address: String) {
+                    self.$field = address;
+                }
+            }
+        }
+    };
+}
+
+user!(first, mail);
+user!(
+    second,
+    #[serde(alias = "email")]
+    mail
+);
+user!(
+    third,
+    #[serde(alias = "mail")]
+    email
+);
+
+pub(super) async fn a_new_alias_is_refused_until_the_unique_index_reads_both_names(site: Site) {
+    let (old, new) =
+        (|| site.alone().migrations(&MIGRATIONS[..1]), || site.alone().migrations(MIGRATIONS));
+    let app = old().durable::<first::User>().start().await.unwrap();
+    app.get::<first::User>("ada").set("a@example.com".to_owned()).await.unwrap();
+    stop(&app).await;
+
+    let warnings = old().durable::<second::User>().check_changes().await.unwrap().warnings;
+    assert!(warnings.iter().any(|it| it.contains("`user_mail`")), "{warnings:?}");
+    let why = refusal(old().durable::<second::User>()).await;
+    assert!(why.contains("the unique index `user_mail`"), "{why}");
+
+    run(new().durable::<second::User>()).await;
+    let app = new().durable::<third::User>().start().await.unwrap();
+    let bob = app.get::<third::User>("bob");
+    assert!(bob.set("a@example.com".to_owned()).await.is_err());
+    bob.set("b@example.com".to_owned()).await.unwrap();
+    stop(&app).await;
+}
+
+#[tokio::test]
+async fn a_setting_accepts_a_change_without_a_new_build() {
+    let site = Site::new(None);
+    let app = site.alone().durable::<third::User>().start().await.unwrap();
+    app.get::<third::User>("ada").set("a@example.com".to_owned()).await.unwrap();
+    stop(&app).await;
+    let why = refusal(site.alone().durable::<first::User>()).await;
+    let settings = format!("app.mode = 'production'\napp.accept_changes = ['{}']", change_in(&why));
+    run(site.with("shop", &settings).durable::<first::User>()).await;
+}
+
+macro_rules! payment {
+    ($module:ident $(, $field:ident)?) => {
+        mod $module {
+            #[derive(super::Serialize, super::Deserialize)]
+            pub(super) struct Invoice {
+                cents: u32,
+                $($field: Option<String>,)?
+            }
+
+            #[derive(Default, super::Serialize, super::Deserialize)]
+            pub(super) struct Payment(u32);
+
+            #[umbel::actor(durable)]
+            impl Payment {
+                pub fn charge(&mut self, invoice: Invoice) {
+                    self.0 += invoice.cents;
+                }
+            }
+        }
+    };
+}
+
+payment!(plain);
+payment!(with_coupon, coupon);
+
+#[tokio::test]
+async fn a_new_field_inside_an_argument_warns_even_without_stored_messages() {
+    let site = Site::new(None);
+    run(site.alone().durable::<plain::Payment>()).await;
+    let checked = site.alone().durable::<with_coupon::Payment>().check_changes().await.unwrap();
+    let [warning] = checked.warnings.as_slice() else { panic!("{checked:?}") };
+    assert!(warning.contains("`message.charge.invoice.coupon` is new"), "{warning}");
+    assert!(warning.contains("skip_serializing_if"), "{warning}");
+}
