@@ -157,6 +157,7 @@ pub mod __private {
     pub use crate::context::exact_config;
     pub use crate::options::SHUTDOWN_DELAY;
     pub use crate::part::{Part, Rank};
+    pub use crate::registration::{healthy_within, tolerated_child};
     pub use crate::runtime::failure_advice;
 }
 

@@ -13,6 +13,7 @@ use umbel_services::{Failure, Service, ServiceHost, ServiceView};
 use crate::context::ModuleContext;
 use crate::events::{Event, EventOptions, Occurrence, read};
 use crate::offers::Offers;
+use crate::options::endless;
 use crate::part::Part;
 
 /// Collects the parts of a module while its [`on_register`](crate::Module::on_register) runs. It
@@ -29,6 +30,9 @@ pub struct Registration {
     pub(crate) routers: Vec<axum::Router>,
     pub(crate) strategy: Strategy,
     pub(crate) intensity: Intensity,
+    /// The positions of the children whose restarts count only if the module has set its own limit.
+    tolerated: Vec<usize>,
+    has_own_intensity: bool,
     /// The first invalid registration, if any.
     pub(crate) error: Option<Failure>,
 }
@@ -65,6 +69,8 @@ impl Registration {
             routers: Vec::new(),
             strategy: Strategy::OneForOne,
             intensity,
+            tolerated: Vec::new(),
+            has_own_intensity: false,
             error: None,
         }
     }
@@ -161,6 +167,19 @@ impl Registration {
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
         self.add_task(name, Some(backoff), Arc::new(move |context| Box::pin(run(context))))
+    }
+
+    /// Takes the children, and exempts the tolerated ones from the default restart limit.
+    pub(crate) fn take_children(&mut self) -> Vec<ChildSpec<()>> {
+        let mut children = Vec::new();
+        for (index, child) in std::mem::take(&mut self.children).into_iter().enumerate() {
+            if self.tolerated.contains(&index) && !self.has_own_intensity {
+                children.push(child.backoff(endless(Backoff::none())).uncounted_if(|| true));
+            } else {
+                children.push(child);
+            }
+        }
+        children
     }
 
     fn add_task(&mut self, name: &str, retries: Option<Backoff>, work: Work) -> &mut Self {
@@ -273,6 +292,7 @@ impl Registration {
     /// Default: [`RuntimeOptions::intensity`](crate::RuntimeOptions::intensity).
     pub fn intensity(&mut self, restarts: u32, within: Duration) -> &mut Self {
         self.intensity = Intensity { restarts, period: within };
+        self.has_own_intensity = true;
         self
     }
 
@@ -289,6 +309,18 @@ impl Deref for Registration {
     fn deref(&self) -> &ModuleContext {
         &self.context
     }
+}
+
+/// Adds a child that restarts without a limit, unless its module sets an [`intensity`](Registration::intensity).
+pub fn tolerated_child<H>(module: &mut Registration, child: ChildSpec<H>) {
+    module.tolerated.push(module.children.len());
+    module.child(child);
+}
+
+/// Returns the time that a reload waits for a new instance to become healthy.
+#[must_use]
+pub fn healthy_within(module: &Registration) -> Duration {
+    module.context().options().healthy
 }
 
 impl fmt::Debug for Registration {

@@ -112,7 +112,10 @@ pub trait Register {
 
     /// Runs a supervised actor on each replica, and registers it under a name, with health checks through its mailbox.
     ///
-    /// A reload starts it anew. [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts that.
+    /// It restarts 100 ms after each panic. Only a limit from [`Registration::intensity`] lets its failures fail the module.
+    ///
+    /// A reload starts it anew, and is refused if that would replace a healthy actor with an unhealthy one.
+    /// [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts reloads.
     #[cfg(feature = "ownership")]
     fn registered_actor<A: Actor<Message: RemoteMessage>>(
         &mut self,
@@ -288,7 +291,10 @@ impl AppBuilder {
 
     /// Runs a supervised actor on each replica, and registers it under a name, with health checks through its mailbox.
     ///
-    /// A reload starts it anew. [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts that.
+    /// It restarts 100 ms after each panic. Only a limit from [`Registration::intensity`] lets its failures fail the module.
+    ///
+    /// A reload starts it anew, and is refused if that would replace a healthy actor with an unhealthy one.
+    /// [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts reloads.
     pub fn registered_actor<A: Actor<Message: RemoteMessage>>(
         self,
         name: &str,

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use umbel_actors::simple::Actor;
 use umbel_actors::{Address, RemoteMessage};
-use umbel_cluster::{Node, Offer, RegisterError};
-use umbel_modules::__private::Part;
+use umbel_cluster::{Instance, Node, Offer, RegisterError};
+use umbel_modules::__private::{Part, healthy_within, tolerated_child};
 use umbel_modules::{Failure, Registration};
 
 use crate::app::App;
@@ -20,6 +21,8 @@ struct Registered<M: RemoteMessage> {
     node: Node,
     address: Address<M>,
     offer: Offer,
+    /// The time in which it has to pass a health check, if it replaces a healthy actor.
+    healthy_within: Option<Duration>,
     /// A second registration would hide the actor until its next health check.
     is_registered: AtomicBool,
 }
@@ -40,9 +43,12 @@ pub(crate) fn register<A: Actor<Message: RemoteMessage>>(
         node,
         offer: offer(&address),
         address,
+        healthy_within: (module.generation() > 1).then(|| healthy_within(module)),
         is_registered: false.into(),
     };
-    module.child(child).part(Arc::new(part));
+    // Bad input can make an actor panic, and retries would take it to each replica until all had exited.
+    tolerated_child(module, child);
+    module.part(Arc::new(part));
     Ok(())
 }
 
@@ -53,6 +59,25 @@ impl<M: RemoteMessage> Registered<M> {
             self.is_registered.store(true, Ordering::SeqCst);
         }
         Ok(())
+    }
+
+    fn is_only_another_here(&self, healthy: &[Instance<M>]) -> bool {
+        let node = self.node.id();
+        healthy.iter().any(|it| it.node == node)
+            && healthy.iter().all(|it| it.address != self.address)
+    }
+
+    /// Waits until callers can find this actor, if they can find its predecessor on this node.
+    async fn replace_healthy(&self, within: Duration) -> Result<(), Failure> {
+        let mut healthy = self.node.discovery::<M>(self.name.as_str());
+        let passed = async {
+            while self.is_only_another_here(healthy.instances()) {
+                healthy.changed().await;
+            }
+        };
+        timeout(within, passed)
+            .await
+            .map_err(|_| Failure::new(format!("it has passed no health check within {within:?}")))
     }
 }
 
@@ -67,7 +92,13 @@ impl<M: RemoteMessage> Part for Registered<M> {
 
     /// Registers the actor here, because an invalid offer must fail the load.
     fn check(&self) -> BoxFuture<'_, Result<(), Failure>> {
-        Box::pin(async { Ok(self.enter().await?) })
+        Box::pin(async {
+            self.enter().await?;
+            match self.healthy_within {
+                Some(within) => self.replace_healthy(within).await,
+                None => Ok(()),
+            }
+        })
     }
 
     fn serve(&self) -> BoxFuture<'_, ()> {

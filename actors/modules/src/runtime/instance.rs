@@ -82,11 +82,12 @@ impl Instance {
     /// The event handlers take over the subscriptions of the instance `before`.
     pub(super) fn new(
         module: SharedModule,
-        registration: Registration,
+        mut registration: Registration,
         before: Option<&Self>,
         required: Vec<Arc<Availability>>,
     ) -> Result<Self, Failure> {
         let context = registration.context().clone();
+        let children = registration.take_children();
         let (name, views) = (child_name(context.name(), context.generation()), registration.views);
         let (intake, busy) = (watch::Sender::new(Intake::Paused), watch::Sender::new(0));
         let status = Arc::new(InstanceStatus::default());
@@ -107,7 +108,7 @@ impl Instance {
             let owner = PartOwner { part: part.clone(), status: status.clone() };
             declaration = declaration.child(owner.child(&context));
         }
-        for child in registration.children {
+        for child in children {
             declaration = declaration.child(child);
         }
         let lifecycle = Lifecycle {

@@ -67,6 +67,58 @@ async fn a_registered_actor_is_found_from_another_node_through_restarts_and_relo
     tokio::join!(stop(&harbour), stop(&ship));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reload_is_refused_if_its_actor_fails_the_health_check() {
+    let folder = tempdir().unwrap();
+    let app = fixture::app("shop", folder.path(), "app.mode = 'production'").register(|module| {
+        let generation = module.generation();
+        let check = HealthCheck::custom(move || std::future::ready(generation != 2));
+        module.registered_actor_with(
+            "pilot",
+            move || Pilot { generation },
+            |_| Offer::new().check(check),
+        );
+        Ok(())
+    });
+    let app = app.start().await.unwrap();
+    let pilot = PilotRef::follow(app.node(), "pilot");
+    assert_eq!(pilot.generation().await, Ok(1));
+    has(app.runtime().reload("shop").await.unwrap_err(), "passed no health check");
+    assert_eq!(pilot.generation().await, Ok(1));
+    app.runtime().reload("shop").await.unwrap();
+    until(async || pilot.generation().await == Ok(3)).await;
+    stop(&app).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_panics_of_an_actor_restart_its_module_only_under_a_limit_of_that_module() {
+    for has_limit in [false, true] {
+        let (folder, starts) = (tempdir().unwrap(), Arc::new(AtomicU32::new(0)));
+        let counted = starts.clone();
+        let app = fixture::app("shop", folder.path(), "app.mode = 'production'").register(
+            move |module| {
+                let counted = counted.clone();
+                module.registered_actor("pilot", || Pilot { generation: 0 });
+                module.registered_actor("bystander", move || Pilot {
+                    generation: counted.fetch_add(1, SeqCst).into(),
+                });
+                if has_limit {
+                    module.intensity(3, Duration::from_secs(60));
+                }
+                Ok(())
+            },
+        );
+        let app = app.start().await.unwrap();
+        let pilot = PilotRef::follow(app.node(), "pilot");
+        for _ in 0..6 {
+            pilot.crash().await.unwrap_err();
+            until(async || pilot.generation().await.is_ok()).await;
+        }
+        until(async || (starts.load(SeqCst) > 1) == has_limit).await;
+        stop(&app).await;
+    }
+}
+
 #[tokio::test]
 async fn an_invalid_offer_fails_the_start() {
     let (folder, offer) = (tempdir().unwrap(), |_: &_| Offer::new().tag("x".repeat(64)));
