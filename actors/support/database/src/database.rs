@@ -21,6 +21,7 @@ use crate::open::{self, OpenError};
 use crate::options::{DatabaseOptions, millis};
 use crate::pool::{DONE_WITHIN, Shared};
 use crate::pools::{Pools, in_use};
+use crate::session::check_pooler;
 use crate::transaction::Transaction;
 use crate::url::{Access, DatabaseKind, DatabaseUrl};
 
@@ -140,6 +141,9 @@ impl Database {
                 let _ =
                     timeout(DONE_WITHIN, shared.freshness.refresh::<Any>(&mut reached.connection))
                         .await;
+            }
+            if reached.is_pooled {
+                let _ = timeout(DONE_WITHIN, check_pooler(url, &mut reached.connection)).await;
             }
             let pools = Pools::new(&options, reached.connect.clone(), shared).map_err(refused)?;
             let is_pooled = reached.is_pooled;

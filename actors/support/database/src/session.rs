@@ -6,7 +6,7 @@ use std::mem::take;
 
 use sqlx::any::AnyConnectOptions;
 use sqlx::postgres::PgConnectOptions;
-use sqlx::{AnyConnection, Executor, Row};
+use sqlx::{AnyConnection, AssertSqlSafe, Executor, Row};
 
 use crate::url::DatabaseUrl;
 
@@ -16,6 +16,41 @@ const FACTS: &str = "SELECT
     NOT EXISTS (SELECT 1 FROM pg_catalog.pg_settings WHERE name = 'extra_float_digits' AND source = 'client'),
     current_setting('search_path'), current_schema()::text,
     (SELECT nspname::text FROM pg_catalog.pg_namespace WHERE nspname = current_user)";
+
+/// Returns the command that removes this very statement, if the server has it under the driver's own name. A pooler that
+/// tracks prepared statements gives them other names.
+const UNDER_DRIVERS_NAME: &str =
+    "SELECT format('DEALLOCATE %I', name) FROM pg_catalog.pg_prepared_statements
+    WHERE name LIKE $1 AND statement = current_query()";
+
+const DUPLICATE_STATEMENT: &str = "42P05";
+
+/// Warns if a pooler passes prepared statements through. The driver's names for them are equal on all connections.
+pub(crate) async fn check_pooler(
+    url: &DatabaseUrl,
+    connection: &mut AnyConnection,
+) -> Result<(), sqlx::Error> {
+    connection.execute("BEGIN").await?;
+    let probe = sqlx::query_scalar::<_, String>(UNDER_DRIVERS_NAME).bind("sqlx%");
+    let is_passed_through = match probe.fetch_optional(&mut *connection).await {
+        Ok(Some(removal)) => connection.execute(AssertSqlSafe(removal)).await.map(|_| true)?,
+        Ok(None) => false,
+        // Another client has left a statement of that name.
+        Err(why) => why
+            .as_database_error()
+            .and_then(|it| it.code())
+            .is_some_and(|it| it == DUPLICATE_STATEMENT),
+    };
+    connection.execute("ROLLBACK").await?;
+    if is_passed_through {
+        tracing::warn!(
+            %url,
+            "the pooler does not track prepared statements, so your own queries can fail or run another client's statement, \
+             unless its `pool_mode` is `session`; use PgBouncer 1.21 or later with `max_prepared_statements` above 0"
+        );
+    }
+    Ok(())
+}
 
 pub(crate) struct Session {
     /// True if a pooler is between the driver and the server.

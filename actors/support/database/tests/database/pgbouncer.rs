@@ -63,6 +63,29 @@ async fn migrations_and_unnamed_statements_in_transactions_work_on_shared_connec
     assert_eq!(clients.join_all().await.into_iter().sum::<usize>(), ITEM.len());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pooler_that_does_not_track_prepared_statements_causes_a_warning_and_keeps_none() {
+    const WARNING: &str = "does not track prepared statements";
+    let Some(server) = Server::start() else { return };
+    let direct =
+        log_of(async { drop(Database::open(server.url("postgres").as_str()).await.unwrap()) })
+            .await;
+    assert!(!direct.contains(WARNING), "{direct}");
+    let settings = format!("{IGNORED}\ndefault_pool_size = 1");
+    let Some(bouncer) = PgBouncer::start(&server.url("postgres"), &settings) else { return };
+    let log = log_of(async {
+        let database = Database::open(&bouncer.url).await.unwrap();
+        let left =
+            database.pool().fetch_all("SELECT name FROM pg_prepared_statements").await.unwrap();
+        assert_eq!(left.len(), 0);
+    })
+    .await;
+    let version = std::process::Command::new("pgbouncer").arg("--version").output().unwrap().stdout;
+    let minor: u32 =
+        String::from_utf8(version).unwrap().split('.').nth(1).unwrap().parse().unwrap();
+    assert_eq!(log.contains(WARNING), minor < 24, "{log}");
+}
+
 /// Returns all that `work` logs, at any level.
 async fn log_of(work: impl Future<Output = ()>) -> String {
     // With a single subscriber, the thread of another test could disable an event for all threads.
