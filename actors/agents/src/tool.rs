@@ -57,7 +57,7 @@ pub trait ToolSource: Send + Sync + 'static {
 
     /// Returns the full names of the tools that a remote server has had, such as `files.read`, even if it has dropped them.
     ///
-    /// The start also succeeds if such a tool is missing, and a kind selects it and gives it a label.
+    /// If a kind selects and labels such a tool, the start succeeds even while the tool is missing.
     fn pinned_tools(&self) -> Vec<String> {
         Vec::new()
     }

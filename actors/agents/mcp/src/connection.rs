@@ -292,6 +292,14 @@ fn was_not_sent(why: &Failure) -> bool {
     matches!(why.downcast_ref(), Some(HttpError::Client(why)) if why.is_connect())
 }
 
+fn is_forbidden(why: &Failure) -> bool {
+    match why.downcast_ref() {
+        Some(HttpError::InsufficientScope(_)) => true,
+        Some(HttpError::HttpStatus(it)) => it.status == 403,
+        _ => false,
+    }
+}
+
 /// Returns the error of a request for which [`Refusal::of`] has found nothing.
 pub(crate) fn failed(why: ServiceError) -> ToolError {
     match why {
@@ -301,6 +309,9 @@ pub(crate) fn failed(why: ServiceError) -> ToolError {
         }
         ServiceError::TransportSend(why) if was_not_sent(&why.error) => {
             ToolError::unavailable("the server cannot be reached")
+        }
+        ServiceError::TransportSend(why) if is_forbidden(&why.error) => {
+            ToolError::NotExecuted("the server forbids this call (status 403)".into())
         }
         // The error of a transport contains the URL, which may have a key.
         ServiceError::TransportSend(_) => {

@@ -178,7 +178,10 @@ impl ToolSource for Commands {
                 (Need { kind, agent_id, at, has_run: *has_run }, owner(agent_id, at));
             let create = async {
                 let created = self.create(&owner, at, booked).await;
-                created.map_err(|why| ToolError::NotExecuted(why.to_string()))
+                created.map_err(|why| {
+                    tracing::warn!(target: "umbel::agent", %agent, %why, "an agent gets no sandbox; if idle ones pile up, set `schedule`");
+                    ToolError::NotExecuted(why.to_string())
+                })
             };
             let fits = |it: &Found| self.fits(&it.template, at);
             let Located { found, warning } =

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use umbel_agents::trail::Query;
 use umbel_agents::*;
 use umbel_services::{
-    Call, CallError, Chain, Flow, Middleware, Placement, ServiceHost, ServiceManager,
+    Call, CallError, Chain, Failure, Flow, Middleware, Placement, ServiceHost, ServiceManager,
     ServiceOptions,
 };
 use umbel_testkit::agents::*;
@@ -96,6 +96,38 @@ async fn a_method_is_paid_once_after_an_outage_longer_than_its_deadline() {
     let outcome = turn.outcome().await.unwrap();
     assert_eq!((&*outcome.text, outcome.warnings, place.paid()), ("paid 1", vec![], vec![1]));
     assert!(agents.health().problems.is_empty());
+}
+
+/// A payment provider that takes 13 s, and refuses a second request during that time.
+#[derive(Clone, Default)]
+struct Provider(Arc<AtomicU32>);
+
+#[umbel::actor(tools)]
+impl Provider {
+    /// Charges the customer.
+    #[idempotent]
+    pub async fn charge(&self) -> Result<String, Failure> {
+        if self.0.fetch_add(1, SeqCst) > 0 {
+            return Err(Failure::new("this payment is in progress"));
+        }
+        sleep(13 * SECOND).await;
+        Ok("charged".to_owned())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_refusal_of_a_hedge_does_not_hide_the_success_of_a_slow_tool() {
+    let (mut place, provider) = (Place::new().await, Provider::default());
+    place.services = ServiceManager::builder(&place.system).build();
+    for instance in ["1", "2"] {
+        let provider = provider.clone();
+        let host = ServiceHost::new("provider", move || provider.clone()).instance(instance);
+        place.services.start(host).await.unwrap();
+    }
+    let kind = Agent::new("desk").tool::<provider::Charge>("provider");
+    let (_, ada) = start(place.builder(obedient()), kind).await;
+    assert_eq!(say(&ada, "charge {}").await, "charged");
+    assert_eq!(provider.0.load(SeqCst), 2);
 }
 
 #[tokio::test(start_paused = true)]

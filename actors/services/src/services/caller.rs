@@ -36,6 +36,8 @@ pub(crate) struct CallPlan {
     pub(crate) retries: u32,
     pub(crate) retry_after: Duration,
     pub(crate) hedge_after: Option<Duration>,
+    /// True if a refusal waits for the attempts that still run.
+    pub(crate) awaits_hedges: bool,
     pub(crate) key: Option<Vec<u8>>,
     /// True if the caller may repeat the call with the same id.
     pub(crate) is_repeatable: bool,
@@ -255,6 +257,7 @@ impl CallPlan {
             retries: options.retries,
             retry_after: options.retry_after,
             hedge_after: options.hedge_after,
+            awaits_hedges: false,
             key: None,
             is_repeatable: false,
             callers: Callers::default(),

@@ -70,10 +70,17 @@ pub struct CallOptions {
     pub(crate) retries: Option<u32>,
     pub(crate) retry_after: Option<Duration>,
     pub(crate) hedge_after: Option<Duration>,
+    pub(crate) awaits_hedges: bool,
     pub(crate) is_idempotent: Option<bool>,
     pub(crate) id: Option<RequestId>,
     pub(crate) key: Option<Vec<u8>>,
     pub(crate) headers: BTreeMap<String, String>,
+}
+
+/// Lets no refusal end a call while another of its attempts runs. A partner may refuse the second copy of a running action.
+#[must_use]
+pub fn await_hedges(options: CallOptions) -> CallOptions {
+    CallOptions { awaits_hedges: true, ..options }
 }
 
 impl CallOptions {

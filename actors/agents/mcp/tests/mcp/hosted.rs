@@ -142,6 +142,17 @@ async fn after_429_or_401_a_call_waits_and_runs_once_and_a_running_call_keeps_it
 }
 
 #[tokio::test]
+async fn a_call_that_gets_403_is_not_executed_and_names_the_status() {
+    let (place, (server, origin)) = (Place::new().await, hosted().await);
+    let mcp =
+        Mcp::start(&place.system, Pins::open(place.path("pins.toml")).unwrap(), [at(&origin)]);
+    let (_, ada) =
+        start(place.builder(obedient()).tools(mcp.await.unwrap()), desk().tools("s.*")).await;
+    server.refusal.store(403, SeqCst);
+    has(say(&ada, "s.read {}").await, "not executed: the server forbids this call (status 403)");
+}
+
+#[tokio::test]
 async fn after_a_failed_listing_a_running_call_finishes_and_a_later_call_waits() {
     for status in [503, 500, 400] {
         let (place, (server, origin)) = (Place::new().await, hosted().await);

@@ -89,7 +89,7 @@ impl Caller {
                     };
                     let is_final = why.executed() == Executed::Yes && !why.may_be_tried_again(true);
                     let why = combined_error(failure.take(), why);
-                    if running.is_empty() || (is_default && is_final) {
+                    if running.is_empty() || (is_default && is_final && !plan.awaits_hedges) {
                         return Err((why, Some(at)));
                     }
                     failure = Some(why);
