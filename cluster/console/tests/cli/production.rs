@@ -65,7 +65,7 @@ fn readiness_follows_the_links_while_liveness_does_not_and_each_log_line_is_json
     probe(&a_probes, "/readyz", &["200 OK"]);
     let (mut b, [_, probes]) = machine.node("shop", "b", &[&seed]);
     probe(&probes, "/readyz", &["200 OK"]);
-    let metrics = probe(&probes, "/metrics", &["umbel_members{state=\"up\"} 2", "umbel_attention"]);
+    probe(&probes, "/metrics", &["umbel_members{state=\"up\"} 2"]);
     // This node has no durable actors and no ownership. `durable` and `pods.py` check those metrics.
     let (alerts, _) = include_str!("../../deploy/alerts.yaml").split_once("umbel-durable").unwrap();
     let queries = [alerts, include_str!("../../deploy/grafana.json")].concat();
@@ -73,7 +73,7 @@ fn readiness_follows_the_links_while_liveness_does_not_and_each_log_line_is_json
         .split(|it: char| !it.is_ascii_lowercase() && it != '_')
         .filter(|it| it.starts_with("umbel_"))
     {
-        assert!(metrics.contains(&format!("# TYPE {name} ")), "no {name} in {metrics}");
+        probe(&probes, "/metrics", &[&format!("# TYPE {name} ")]);
     }
     a.signal(Signal::KILL);
     probe(&probes, "/readyz", &["503 Service"]);
