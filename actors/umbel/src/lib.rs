@@ -210,9 +210,12 @@
         feature = "app",
         feature = "code",
         feature = "durable",
+        feature = "hosting",
         feature = "http",
         feature = "ownership",
+        feature = "ractor-cluster",
         feature = "sandboxes",
+        feature = "telemetry",
     )),
     allow(rustdoc::broken_intra_doc_links)
 )]

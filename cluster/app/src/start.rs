@@ -18,7 +18,7 @@ use crate::log;
 use crate::own_module::OwnModule;
 use crate::process::{Process, Running};
 use crate::progress::Progress;
-use crate::settings::{Place, Settings};
+use crate::settings::{Deployment, Place, Settings};
 
 impl AppBuilder {
     /// Starts the application, and returns when it is ready. From now on, a signal ends it: see [`App::run`].
@@ -283,7 +283,12 @@ fn runtime_of(app: &App) -> RuntimeBuilder {
 /// Prints that the application is ready, whatever the level of the log.
 fn announce(app: &App) {
     let settings = &app.0.settings;
-    tracing::info!(target: "umbel", node = app.system().name(), deployment = ?settings.deployment, "started");
+    let role = match settings.deployment {
+        Deployment::Development => "a development node",
+        Deployment::Alone => "the only production process",
+        Deployment::Cluster => "a node of a production cluster",
+    };
+    tracing::info!(target: "umbel", node = app.system().name(), deployment = ?settings.deployment, "started as {role}");
     if settings.place != Place::Process {
         return;
     }

@@ -75,8 +75,8 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
     let group = shared.node.system().clock().now().as_micros() as u64;
     let Ok((number, _)) = log.propose(encode(&Command::Lead { group })).await else { return };
     let group = log.read(|table| table.grants.group()).unwrap_or(group);
-    let led = if let Log::Voters(_) = log { "the voters" } else { "by the shared log" };
-    tracing::info!(target: "umbel", node = %links.me, "this node leads {led}");
+    let stored_by = if let Log::Voters(_) = log { "the voters" } else { "the shared log" };
+    tracing::info!(target: "umbel", node = %links.me, stored_by, "this node is the leader, which assigns actors to nodes");
     let (calls, called) = mpsc::channel(REQUESTS_MAX);
     links.receivers.write().leader = Some((group, calls));
     links.update(|status| status.group = status.group.or(Some(group)));

@@ -90,7 +90,7 @@ fn report_majority(shared: &Shared) {
             target: "umbel", ?voters,
             "this node leaves the voters without a majority, so all owned actors stop: start it again with its disk"
         );
-    } else if !shared.is_dev() {
+    } else if !shared.is_dev() && voters.len() > 1 {
         tracing::info!(target: "umbel", ?voters, "the cluster needs a majority of these voters to start again");
     }
 }

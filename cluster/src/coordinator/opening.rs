@@ -137,7 +137,7 @@ impl Turn<'_> {
         }
         self.schedule_check();
         metrics::gauge!("umbel_links").set(self.links.up.len() as f64);
-        tracing::info!(target: "umbel", peer = %id, %link, "linked");
+        tracing::info!(target: "umbel", peer = %id, %link, "linked with another node");
         self.links.extensions.peer_up(id);
         let updated = context.registry(RegistryInput::PeerUp { peer: id.clone() });
         if let Err(why) = updated {

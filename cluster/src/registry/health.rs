@@ -251,7 +251,7 @@ impl NodeContext {
                     match health {
                         Health::Unhealthy => {
                             metrics::counter!("umbel_instances_unhealthy_total").increment(1);
-                            tracing::warn!(target: "umbel", %name, actor = key.0, "unhealthy");
+                            tracing::warn!(target: "umbel", %name, actor = key.0, "a registered actor fails its health checks, and is unhealthy");
                         }
                         _ => tracing::debug!(target: "umbel", %name, actor = key.0, %health),
                     }
