@@ -22,22 +22,27 @@ impl Index {
         self.words.contains(kind)
     }
 
-    /// Returns whether this index reads fewer fields of `new` than of `old` under all their names.
+    /// Returns whether this index would miss values of a field of `new`, unlike with `old`.
     pub(super) fn loses_a_field(&self, old: &Type, new: &Type) -> bool {
-        self.fields_of(new).len() < self.fields_of(old).len()
+        let (before, now) = (names_of_fields(old), names_of_fields(new));
+        let is_read = |name: &String| self.words.contains(name);
+        let is_partly_read =
+            |names: &[String]| names.iter().any(is_read) && !names.iter().all(is_read);
+        let count_read = |fields: &BTreeSet<&[String]>| {
+            fields.iter().filter(|it| it.iter().any(is_read)).count()
+        };
+        now.difference(&before).any(|it| is_partly_read(it))
+            || count_read(&now) < count_read(&before)
     }
+}
 
-    /// Returns the names of each field that this index reads under all of them.
-    fn fields_of<'a>(&self, state: &'a Type) -> BTreeSet<&'a [String]> {
-        let mut fields = Vec::new();
-        for shape in state.definitions.values().chain([&state.shape]) {
-            collect_fields(shape, &mut fields);
-        }
-        let names = fields.into_iter().map(|it| it.names.as_slice());
-        names
-            .filter(|all| !all.is_empty() && all.iter().all(|it| self.words.contains(it)))
-            .collect()
+/// Returns the name and the aliases of each field, at any depth.
+fn names_of_fields(state: &Type) -> BTreeSet<&[String]> {
+    let mut fields = Vec::new();
+    for shape in state.definitions.values().chain([&state.shape]) {
+        collect_fields(shape, &mut fields);
     }
+    fields.into_iter().map(|it| it.names.as_slice()).collect()
 }
 
 fn collect_fields<'a>(shape: &'a Shape, fields: &mut Vec<&'a Member>) {

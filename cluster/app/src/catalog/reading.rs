@@ -240,9 +240,12 @@ impl Reading<'_> {
     }
 
     fn renamed(&mut self, is_certain: bool, old: &Member, new: &Member) {
-        let (old, new) = (old.names.join("|"), new.names.join("|"));
+        let new = new.names.join("|");
+        let aliases: Vec<_> = old.names.iter().map(|it| format!("alias = {it:?}")).collect();
+        let old = old.names.join("|");
         // The outermost names of a message are those of methods and their arguments.
         let keep = match self.role {
+            _ if aliases.len() > 1 => format!("#[serde({})]", aliases.join(", ")),
             Role::Message if self.path.len() <= 2 => format!("#[name = \"{old}\"]"),
             _ => format!("#[serde(rename = \"{old}\")]"),
         };

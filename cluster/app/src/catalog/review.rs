@@ -238,8 +238,7 @@ fn changed_default(old: Option<&Entry>, new: &Entry) -> Option<String> {
     let what = if new.has_varying_default && !new.stores_default {
         "its `Default` differs from call to call".to_owned()
     } else {
-        let old =
-            old.filter(|old| !old.stores_default && old.version.format == new.version.format)?;
+        let old = old.filter(|old| !old.stores_default)?;
         let difference = defaults::difference(old.default.as_ref()?, new.default.as_ref()?)?;
         format!("its `Default` has changed: {difference}")
     };
@@ -302,6 +301,12 @@ impl Findings {
                 false,
                 format!("it cannot read the states that have the `FORMAT` {}", before.format),
             );
+            // The catalog has only the type of the newest format.
+            if !old.known.contains(&now.digest(Role::State)) {
+                let text = "its state has a lower `FORMAT` and a type that has never started, so the two cannot be compared. \
+                            Run `check` on the stored states";
+                self.add(true, text.to_owned());
+            }
         } else if usage.has_states && now.format == before.format {
             for Problem { is_certain, text, .. } in problems(Role::State, &before.state, &now.state)
             {
@@ -347,7 +352,7 @@ impl Findings {
                 has_migrated && !is_rollback,
                 format!(
                     "a field in the unique index `{name}` has another name or a new alias, or was removed, so the index can miss \
-                     duplicates. In a migration, replace it with one on `coalesce` of all the field's names"
+                     duplicates. In a migration, drop it, or replace it with one on `coalesce` of all the field's names"
                 ),
             );
         }

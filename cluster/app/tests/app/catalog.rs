@@ -416,6 +416,27 @@ async fn a_default_that_has_changed_or_varies_is_reported() {
 }
 
 #[tokio::test]
+async fn a_changed_default_is_reported_also_with_a_higher_format() {
+    let site = Site::new(None);
+    run((Version::of::<u64, 1>().add_to)(site.alone())).await;
+    let checked =
+        (Version::of::<Vec<u64>, 2>().add_to)(site.alone()).check_changes().await.unwrap();
+    assert!(checked.warnings.concat().contains("its `Default` has changed"), "{checked:?}");
+}
+
+#[tokio::test]
+async fn after_the_rollback_of_a_higher_format_only_a_known_type_starts() {
+    let (site, first) = (Site::new(None), Version::of::<Debt, 1>());
+    let app = (first.add_to)(site.alone()).start().await.unwrap();
+    (first.call)(&app, Some(json!({ "debt": 1000, "note": "late" }))).await;
+    stop(&app).await;
+    run((Version::of::<Vec<Debt>, 2>().add_to)(site.alone())).await;
+    run((first.add_to)(site.alone())).await;
+    let why = refusal((Version::of::<Owed, 1>().add_to)(site.alone())).await;
+    assert!(why.contains("a type that has never started"), "{why}");
+}
+
+#[tokio::test]
 async fn a_kind_that_stores_its_default_keeps_a_write_when_the_default_changes() {
     let site = Site::new(None);
     let app = site.alone().durable::<stored_month::Trial>().start().await.unwrap();

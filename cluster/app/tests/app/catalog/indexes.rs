@@ -72,6 +72,19 @@ pub(super) async fn a_new_alias_is_refused_until_the_unique_index_reads_both_nam
 }
 
 #[tokio::test]
+async fn a_new_alias_is_refused_if_the_unique_index_reads_only_the_new_name() {
+    const ONLY_NEW: &[Migration] = &[Migration::new(
+        1,
+        "email",
+        "CREATE UNIQUE INDEX user_email ON umbel_state ((state->>'email')) WHERE kind = 'User'",
+    )];
+    let site = Site::new(None);
+    run(site.alone().durable::<first::User>()).await;
+    let why = refusal(site.alone().migrations(ONLY_NEW).durable::<second::User>()).await;
+    assert!(why.contains("the unique index `user_email`"), "{why}");
+}
+
+#[tokio::test]
 async fn a_setting_accepts_a_change_without_a_new_build() {
     let site = Site::new(None);
     let app = site.alone().durable::<third::User>().start().await.unwrap();
