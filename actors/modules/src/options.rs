@@ -18,8 +18,8 @@ pub struct RuntimeOptions {
     /// Maximum time for a module's [`on_shutdown`](crate::Module::on_shutdown). The hook is then
     /// cancelled, and the module is stopped anyway. Default: 10 s.
     pub shutdown: Duration,
-    /// Maximum time until a new instance is healthy, and again until callers can find its services.
-    /// An upgrade is rolled back after that. Default: 10 s each.
+    /// Maximum time until a new instance is healthy, and again until callers can find its services, and
+    /// each of its registered actors. An upgrade is rolled back after that. Default: 10 s each.
     pub healthy: Duration,
     /// Maximum time for a module's [`health`](crate::Module::health) check. Default: 5 s.
     pub health: Duration,
@@ -61,9 +61,17 @@ impl Default for RuntimeOptions {
 impl RuntimeOptions {
     /// Returns the longest time that a change of the modules can take once it has begun.
     pub(crate) fn longest_change(&self) -> Duration {
-        [self.startup, self.healthy, self.healthy, self.drain, self.shutdown, self.event]
-            .into_iter()
-            .fold(Duration::ZERO, Duration::saturating_add)
+        [
+            self.startup,
+            self.healthy,
+            self.healthy,
+            self.healthy,
+            self.drain,
+            self.shutdown,
+            self.event,
+        ]
+        .into_iter()
+        .fold(Duration::ZERO, Duration::saturating_add)
     }
 }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use umbel_actors::supervision::Intensity;
-use umbel_actors::{Actor, Address, Backoff, ChildOptions, ChildSpec, Message, Strategy};
+use umbel_actors::{
+    Actor, Address, Backoff, ChildOptions, ChildSpec, Message, Strategy, Supervisor,
+};
 use umbel_services::{Failure, Service, ServiceHost, ServiceView};
 
 use crate::context::ModuleContext;
@@ -174,7 +176,8 @@ impl Registration {
         let mut children = Vec::new();
         for (index, child) in std::mem::take(&mut self.children).into_iter().enumerate() {
             if self.tolerated.contains(&index) && !self.has_own_intensity {
-                children.push(child.backoff(endless(Backoff::none())).uncounted_if(|| true));
+                let name = format!("{}/restarts", child.name());
+                children.push(restarted_alone(name, child, Backoff::none(), &self.context));
             } else {
                 children.push(child);
             }
@@ -309,6 +312,19 @@ impl Deref for Registration {
     fn deref(&self) -> &ModuleContext {
         &self.context
     }
+}
+
+/// Returns a supervisor that restarts one child without a limit. The module's own could restart the siblings too.
+pub(crate) fn restarted_alone(
+    name: String,
+    child: ChildSpec<()>,
+    backoff: Backoff,
+    context: &ModuleContext,
+) -> ChildSpec<()> {
+    let supervisor = Supervisor::new(name.clone(), Strategy::OneForOne)
+        .seed(context.system().random())
+        .child(child.backoff(endless(backoff)).uncounted_if(|| true));
+    ChildSpec::supervisor(name, move || supervisor.clone())
 }
 
 /// Adds a child that restarts without a limit, unless its module sets an [`intensity`](Registration::intensity).

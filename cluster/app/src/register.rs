@@ -112,9 +112,10 @@ pub trait Register {
 
     /// Runs a supervised actor on each replica, and registers it under a name, with health checks through its mailbox.
     ///
-    /// It restarts 100 ms after each panic. Only a limit from [`Registration::intensity`] lets its failures fail the module.
+    /// It restarts after each panic. Its panics restart the module only if that sets an [`intensity`](Registration::intensity).
     ///
-    /// A reload starts it anew, and is refused if that would replace a healthy actor with an unhealthy one.
+    /// A reload starts it anew, and is refused if that would replace a healthy actor with an unhealthy one. The module's
+    /// tasks begin after that check, so prepare the actor in its hook `started`.
     /// [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts reloads.
     #[cfg(feature = "ownership")]
     fn registered_actor<A: Actor<Message: RemoteMessage>>(
@@ -291,9 +292,10 @@ impl AppBuilder {
 
     /// Runs a supervised actor on each replica, and registers it under a name, with health checks through its mailbox.
     ///
-    /// It restarts 100 ms after each panic. Only a limit from [`Registration::intensity`] lets its failures fail the module.
+    /// It restarts after each panic. Its panics restart the module only if that sets an [`intensity`](Registration::intensity).
     ///
-    /// A reload starts it anew, and is refused if that would replace a healthy actor with an unhealthy one.
+    /// A reload starts it anew, and is refused if that would replace a healthy actor with an unhealthy one. The module's
+    /// tasks begin after that check, so prepare the actor in its hook `started`.
     /// [`Node::follow`](umbel_cluster::Node::follow) returns an address that outlasts reloads.
     pub fn registered_actor<A: Actor<Message: RemoteMessage>>(
         self,

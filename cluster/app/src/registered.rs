@@ -37,13 +37,16 @@ pub(crate) fn register<A: Actor<Message: RemoteMessage>>(
     let node = App::of(module.context())?.node().clone();
     let child = module.system().supervised(module.actor_name(name), make);
     let address = child.handle().clone();
+    let offer = offer(&address);
+    let checks_take = offer.health.interval.saturating_mul(offer.health.passes.saturating_sub(1));
     let part = Registered {
         module: module.name().into(),
         name: name.into(),
         node,
-        offer: offer(&address),
+        offer,
         address,
-        healthy_within: (module.generation() > 1).then(|| healthy_within(module)),
+        healthy_within: (module.generation() > 1)
+            .then(|| healthy_within(module).saturating_add(checks_take)),
         is_registered: false.into(),
     };
     // Bad input can make an actor panic, and retries would take it to each replica until all had exited.
@@ -77,7 +80,7 @@ impl<M: RemoteMessage> Registered<M> {
         };
         timeout(within, passed)
             .await
-            .map_err(|_| Failure::new(format!("it has passed no health check within {within:?}")))
+            .map_err(|_| Failure::new(format!("it has not become healthy within {within:?}; its check has to pass before the module's tasks run")))
     }
 }
 

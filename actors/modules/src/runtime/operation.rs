@@ -247,7 +247,11 @@ impl Shared {
                         return Err(LoadError::Overtaken { module: named.clone() }.into());
                     }
                 }
-                new.check_parts().await?;
+                tokio::select! {
+                    biased;
+                    checked = new.check_parts() => checked?,
+                    () = self.stopping() => return Err(LoadError::Stopped.into()),
+                }
                 #[cfg(not(feature = "http"))]
                 let requests = PendingRequests::default();
                 #[cfg(feature = "http")]

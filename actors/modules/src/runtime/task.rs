@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use umbel_actors::__private::inspect::FailingTask;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, ChildSpec, Strategy, Supervisor};
+use umbel_actors::{Actor, ActorProcessingErr, ActorRef, ChildSpec};
 use umbel_services::Failure;
 
 use super::background::{Failed, fail_with};
@@ -16,8 +16,7 @@ use super::lifecycle::InstanceStatus;
 use crate::activity::Activity;
 use crate::context::ModuleContext;
 use crate::module::catch_panic;
-use crate::options::endless;
-use crate::registration::TaskSpec;
+use crate::registration::{TaskSpec, restarted_alone};
 
 /// The time for which a task must run until it counts as recovered.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);
@@ -49,11 +48,7 @@ impl Task {
         let supervisor_name = context.actor_name(&format!("retries/{}", self.name()));
         let child = context.system().child(name, move || (self.clone(), ())).with_handle(());
         let Some(backoff) = retries else { return child.backoff(context.options().module_backoff) };
-        // Under the module's supervisor, the module's strategy could restart the siblings too.
-        let supervisor = Supervisor::new(supervisor_name.clone(), Strategy::OneForOne)
-            .seed(context.system().random())
-            .child(child.backoff(endless(backoff)).uncounted_if(|| true));
-        ChildSpec::supervisor(supervisor_name, move || supervisor.clone())
+        restarted_alone(supervisor_name, child, backoff, &context)
     }
 
     /// Returns the failures for operators, if the task retries. The restart limits reveal those of other tasks.
@@ -87,6 +82,12 @@ impl Task {
             return Ok(());
         }
         match self.attempt().await {
+            // The next instance or process makes the next attempt.
+            Err(why) if self.context.is_retiring() && self.spec.retries.is_some() => {
+                let (module, task) = (self.context.name(), self.name());
+                tracing::warn!(target: "umbel::module", module, task, %why, "the last attempt of a task has failed");
+                Ok(())
+            }
             Err(why) if self.context.is_retiring() => {
                 self.context.record_loss(format_args!("task '{}' failed: {why}", self.name()));
                 Ok(())

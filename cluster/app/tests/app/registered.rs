@@ -83,7 +83,7 @@ async fn a_reload_is_refused_if_its_actor_fails_the_health_check() {
     let app = app.start().await.unwrap();
     let pilot = PilotRef::follow(app.node(), "pilot");
     assert_eq!(pilot.generation().await, Ok(1));
-    has(app.runtime().reload("shop").await.unwrap_err(), "passed no health check");
+    has(app.runtime().reload("shop").await.unwrap_err(), "has not become healthy");
     assert_eq!(pilot.generation().await, Ok(1));
     app.runtime().reload("shop").await.unwrap();
     until(async || pilot.generation().await == Ok(3)).await;

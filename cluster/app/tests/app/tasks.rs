@@ -1,8 +1,9 @@
 //! Applications whose background tasks keep failing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use umbel::http::axum::{Router, routing::get};
 use umbel::modules::{Failure, RuntimeOptions};
@@ -64,4 +65,24 @@ async fn when_a_plain_task_ends_the_application_the_error_names_it_and_retrying_
     let why = timeout(PATIENCE, app.run()).await.unwrap().unwrap_err().to_string();
     assert!(why.contains("task 'rates' of module 'shop' has failed: connection refused"), "{why}");
     assert!(why.contains("`retrying_task`"), "{why}");
+}
+
+#[tokio::test]
+async fn an_attempt_of_a_retrying_task_that_fails_during_the_shutdown_is_no_loss() {
+    let (folder, has_begun) = (tempfile::tempdir().unwrap(), Arc::new(Notify::new()));
+    let begins = has_begun.clone();
+    let app = fixture::app("site", folder.path(), "app.mode = 'production'").retrying_task(
+        "rates",
+        Backoff::none(),
+        move |context| {
+            begins.notify_one();
+            async move {
+                context.retiring().await;
+                Err(Failure::new("the partner has timed out"))
+            }
+        },
+    );
+    let app = app.start().await.unwrap();
+    has_begun.notified().await;
+    stop(&app).await;
 }
