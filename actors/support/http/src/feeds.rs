@@ -157,6 +157,7 @@ impl Feeds {
             if self.has_other_namesakes(&id) {
                 return self.reset("invalid");
             }
+            self.sources[index].starts_at_id = true;
             for source in self.sources.iter_mut().filter(|it| it.sent.is_none()) {
                 source.sent = entry_of(&id, source.progress.label);
             }
@@ -206,8 +207,8 @@ impl Feeds {
     /// Reports the error of a feed. If a new request may fail as well, the rest of the response goes on.
     fn fail(&mut self, index: usize, why: &FeedError) -> Poll<Option<Event>> {
         let source = &self.sources[index];
-        // A new request helps only if the client's id is the cause.
-        let is_resumed = index == 0 || source.sent.is_some();
+        // A new request helps only if the client has chosen the start, by its id or by a loaded position.
+        let is_resumed = index == 0 || source.sent.is_some() || source.starts_at_id;
         let event = match why {
             FeedError::Interrupted(_) => return self.finish(self.interruption()),
             FeedError::InvalidPosition if is_resumed => return self.reset("invalid"),

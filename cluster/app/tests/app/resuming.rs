@@ -380,6 +380,21 @@ async fn a_further_feed_that_cannot_resume_resets_the_page() {
 }
 
 #[tokio::test]
+async fn a_page_gets_reset_if_the_loaded_position_of_a_further_feed_is_invalid() {
+    let (site, mut page) = (Site::start(Router::new()).await, Page::default());
+    site.say("board", [1]).await;
+    let board = |last: &LastEventId| sse(site.events("board", last, 50));
+    page.connect(board).await;
+    assert_eq!(page.take(1).await, ["message 1"]);
+    let (_, foreign) = site.app.get::<Room>("board").title().with_position().await.unwrap();
+    let inbox =
+        |last: &LastEventId| site.app.get::<Room>("inbox").events(last.clone().or(foreign.clone()));
+    page.connect(|last| board(last).and("inbox", inbox(last))).await;
+    assert_eq!(page.take(1).await, [r#"reset {"reason":"invalid"}"#]);
+    site.stop().await;
+}
+
+#[tokio::test]
 async fn a_feed_that_only_ends_the_main_one_does_not_change_its_position() {
     let (site, mut page) = (Site::start(Router::new()).await, Page::default());
     let respond = |last: &LastEventId| {

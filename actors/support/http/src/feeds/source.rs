@@ -22,6 +22,8 @@ pub(super) struct Source {
     /// `None` after the end.
     events: Option<BoxStream<'static, Result<Event, FeedError>>>,
     pub(super) has_sent_item: bool,
+    /// True if the feed's start has come from a client's id, even from one without an entry for it.
+    pub(super) starts_at_id: bool,
 }
 
 /// The next thing that a feed has for its client.
@@ -47,7 +49,7 @@ impl Source {
         let mut progress = Progress::default();
         progress.label = label;
         let events = Some(events);
-        Self { name, sent: None, progress, events, has_sent_item: false }
+        Self { name, sent: None, progress, events, has_sent_item: false, starts_at_id: false }
     }
 
     /// Returns whether the feed's positions are part of the ids. A further feed can resume only if it has events.
