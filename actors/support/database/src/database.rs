@@ -144,6 +144,11 @@ impl Database {
             }
             if reached.is_pooled {
                 let _ = timeout(DONE_WITHIN, check_pooler(url, &mut reached.connection)).await;
+                let _ = timeout(
+                    DONE_WITHIN,
+                    sqlx::raw_sql("ROLLBACK").execute(&mut reached.connection),
+                )
+                .await;
             }
             let pools = Pools::new(&options, reached.connect.clone(), shared).map_err(refused)?;
             let is_pooled = reached.is_pooled;

@@ -26,6 +26,8 @@ const UNDER_DRIVERS_NAME: &str =
 const DUPLICATE_STATEMENT: &str = "42P05";
 
 /// Warns if a pooler passes prepared statements through. The driver's names for them are equal on all connections.
+///
+/// It leaves a transaction open, which the caller rolls back also after an error or a timeout.
 pub(crate) async fn check_pooler(
     url: &DatabaseUrl,
     connection: &mut AnyConnection,
@@ -41,7 +43,6 @@ pub(crate) async fn check_pooler(
             .and_then(|it| it.code())
             .is_some_and(|it| it == DUPLICATE_STATEMENT),
     };
-    connection.execute("ROLLBACK").await?;
     if is_passed_through {
         tracing::warn!(
             %url,
