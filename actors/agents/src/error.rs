@@ -63,7 +63,7 @@ pub enum AgentError {
     Stopped,
     /// The storage or the node has failed. If the request was stored, the agent continues it later.
     #[error(
-        "the agent was interrupted: {0}; repeat the prompt with the same id to get its outcome"
+        "the agent was interrupted: {0}; its turn may continue, so repeat the prompt only with the same id"
     )]
     Interrupted(String),
     /// The turn has ended without an answer of the requested type.

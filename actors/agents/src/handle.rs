@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use umbel_actors::AskError;
 
 pub use self::approval::Approval;
-pub use self::turn::{Event, Turn};
+pub use self::turn::{Event, Turn, of_request};
 pub use self::typed::TypedTurn;
 use crate::agent::check_key;
 use crate::builtin::HOPS_MAX;
@@ -301,9 +301,11 @@ impl AgentRef {
 
     /// Returns whether the session is removed when its work is done.
     pub(crate) fn is_single_turn(&self) -> bool {
-        let kind = &self.kind.agent;
-        kind.is_single_turn
-            || (!self.is_delegate() && self.key().starts_with(&guest_prefix(&kind.name)))
+        self.kind.agent.is_single_turn || self.is_guest()
+    }
+
+    pub(crate) fn is_guest(&self) -> bool {
+        !self.is_delegate() && self.key().starts_with(&guest_prefix(&self.kind.agent.name))
     }
 
     /// Returns this agent's own delegate of a kind. Its key is this key, `~` and this kind.

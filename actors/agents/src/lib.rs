@@ -172,7 +172,7 @@ pub mod __private {
     pub use crate::declared::Declared;
     pub use crate::description::{describe, parse};
     pub use crate::expectation::{Expectation, Judged, concluded};
-    pub use crate::handle::guest_prefix;
+    pub use crate::handle::{guest_prefix, of_request};
     pub use crate::peers::Peers;
     pub use crate::router::{Publications, Router, ServeNode};
     pub use crate::schedule::Schedule;

@@ -126,7 +126,6 @@ impl Turn {
     }
 
     /// Marks the turn as one that an HTTP request waits for. A shutdown interrupts it before it closes the connection.
-    #[cfg(feature = "http")]
     pub(crate) fn of_request(mut self) -> Self {
         self.is_request = true;
         self
@@ -229,6 +228,11 @@ impl Turn {
         // A cancellation could leave a running tool without an outcome.
         (self.events, self.read, self.replica, self.guard.1) = (feed.subscribe(), 0, None, None);
     }
+}
+
+/// Marks a turn as one that an HTTP request waits for.
+pub fn of_request(turn: Turn) -> Turn {
+    turn.of_request()
 }
 
 /// The events that a caller fetches from another node.

@@ -126,7 +126,7 @@ async fn report(
 fn result(answer: Answer) -> CallToolResult {
     let mut result = json!({ "isError": answer.is_err(), "resultType": "complete" });
     result["content"] = match answer {
-        Ok(Returned { json, output }) => {
+        Ok(Returned { json, output, warnings }) => {
             let text = json.as_str().map_or_else(|| json.to_string(), String::from);
             if json.is_object() && text.len() <= ANSWER_BYTES_MAX {
                 result["structuredContent"] = json;
@@ -136,7 +136,11 @@ fn result(answer: Answer) -> CallToolResult {
                     result["_meta"][REPEATED] = true.into();
                     blocks(&output).into()
                 }
-                None => json!([text_block(&text)]),
+                None if warnings.is_empty() => json!([text_block(&text)]),
+                None => json!([
+                    text_block(&text),
+                    text_block(&format!("warning: {}", warnings.join("; ")))
+                ]),
             }
         }
         Err(why) => {

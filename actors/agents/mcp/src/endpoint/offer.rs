@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::watch;
-use umbel_agents::__private::{describe, digest, guest_prefix, parse};
+use umbel_agents::__private::{describe, digest, guest_prefix, of_request, parse};
 use umbel_agents::{
     AgentError, Agents, BoxFuture, End, Event, Outcome, Prompt, ToolError, ToolOutput, UNTRUSTED,
 };
@@ -30,6 +30,8 @@ pub(super) struct Returned {
     pub(super) json: Value,
     /// The same answer, if it is an output with images or files.
     pub(super) output: Option<ToolOutput>,
+    /// The warnings of an agent's turn, such as of a tool that was unavailable.
+    pub(super) warnings: Vec<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -81,7 +83,8 @@ async fn call<M: Method>(service: ServiceHandle, arguments: Value) -> Answer {
         ToolError::Failed(format!("the tool ran, but its answer is not JSON: {why}"))
     })?;
     let output = (&answer as &dyn Any).downcast_ref::<ToolOutput>();
-    Ok(Returned { json, output: output.filter(|it| !it.attachments().is_empty()).cloned() })
+    let output = output.filter(|it| !it.attachments().is_empty()).cloned();
+    Ok(Returned { json, output, warnings: Vec::new() })
 }
 
 /// Runs a turn. Its prompt has no id, so a drop cancels it.
@@ -91,7 +94,8 @@ async fn ask(agents: Agents, kind: String, arguments: Value, progress: Progress)
         Some(name) => format!("mcp:{name}"),
         None => guest_prefix(&kind) + &digest::random::<12>(),
     };
-    let mut turn = agents.get(&kind, &key)?.begin(Prompt::new(message).label(UNTRUSTED)).await?;
+    let prompt = Prompt::new(message).label(UNTRUSTED);
+    let mut turn = of_request(agents.get(&kind, &key)?.begin(prompt).await?);
     while let Some(event) = turn.next().await {
         let step = match event {
             Event::ToolStarted(tool) => format!("calling {tool}"),
@@ -105,10 +109,10 @@ async fn ask(agents: Agents, kind: String, arguments: Value, progress: Progress)
     Err(ToolError::Unknown("the agent has stopped".into()))
 }
 
-fn answer(Outcome { text, end, .. }: Outcome) -> Answer {
+fn answer(Outcome { text, end, warnings, .. }: Outcome) -> Answer {
     let why = format!("the turn ended as {end:?}, and its tools may have run");
     match end {
-        End::Answered => Ok(Returned { json: text.into(), output: None }),
+        End::Answered => Ok(Returned { json: text.into(), output: None, warnings }),
         _ if text.is_empty() => Err(ToolError::Failed(why)),
         _ => Err(ToolError::Failed(format!("{why}; its last text was: {text}"))),
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream, Lines, duplex};
-use umbel_agents::{Agents, Attachment, ToolOutput, Verdict};
+use umbel_agents::{Agent, Agents, Attachment, Budget, ToolOutput, Verdict};
 use umbel_http::{Bearer, HttpOptions, HttpServer, Routes};
 use umbel_mcp::{McpEndpoint, McpEndpointBuilder, McpServer};
 use umbel_testkit::agents::*;
@@ -75,6 +75,19 @@ impl Client {
 
 fn needs_approval() -> Value {
     json!({ "message": r#"pay {"cents": 9000}"# })
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_answer_of_an_agent_has_the_warnings_of_its_turn() {
+    let place = Place::new().await;
+    let budget = Budget { time: MINUTE / 2, ..Budget::default() };
+    let kind = Agent::new("desk").tool::<Pay>("absent").budget(budget);
+    let (agents, _) = start(place.builder(obedient()), kind).await;
+    let builder = McpEndpoint::builder("shop").instructions("Pay in cents.");
+    let mut client = Client::new(builder.agent(&agents, "desk", "Helps.")).await;
+    client.begin(1, "ask_desk", json!({ "message": r#"pay {"cents": 1}"# })).await;
+    let answer = client.read().await;
+    has(&answer["result"]["content"][1]["text"], "warning: ");
 }
 
 #[tokio::test]

@@ -49,6 +49,25 @@ async fn after_forget_no_word_of_a_person_is_on_disk_and_the_trail_verifies() {
 }
 
 #[tokio::test]
+async fn the_notes_of_a_guest_are_deleted_with_it() {
+    let place = Place::new().await;
+    let database = sqlite(&place).await;
+    let builder = place.builder(obedient()).memory(Memory::open(&database).await.unwrap());
+    let (agents, ada) = start(builder, desk().remembers(OWN_SPACE)).await;
+    let guest = agents.get("desk", &(__private::guest_prefix("desk") + "1")).unwrap();
+    let answers = [
+        say(&ada, r#"remember_own {"text": "tea"}"#).await,
+        say(&guest, r#"remember_own {"text": "coffee"}"#).await,
+    ];
+    assert!(
+        answers.iter().all(|it| !it.contains("not executed") && !it.contains("failed")),
+        "{answers:?}"
+    );
+    until(async || database.pool().fetch_all("SELECT 1 FROM agent_note").await.unwrap().len() == 1)
+        .await;
+}
+
+#[tokio::test]
 async fn nodes_that_share_their_sessions_share_at_most() {
     let places = [Place::new().await, Place::new().await];
     let store = DatabaseSessions::open(&sqlite(&places[0]).await).await.unwrap();
