@@ -174,11 +174,7 @@ impl Shell {
             [State::Running, State::Completed, State::Terminating]
                 .into_iter()
                 .for_each(|it| self.enter(it));
-            // No later request has the key of a guest.
-            if let Some(memory) = self.agent.setup.memory.as_ref().filter(|_| self.agent.is_guest())
-            {
-                memory.forget(self.agent.name()).await?;
-            }
+            self.forget_notes_of_guest().await;
             return self.terminate(Request::Forget, context).await;
         }
         if is_idle && self.used.elapsed() >= self.rest_after().min(idle_max) {

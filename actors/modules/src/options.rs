@@ -18,8 +18,10 @@ pub struct RuntimeOptions {
     /// Maximum time for a module's [`on_shutdown`](crate::Module::on_shutdown). The hook is then
     /// cancelled, and the module is stopped anyway. Default: 10 s.
     pub shutdown: Duration,
-    /// Maximum time until a new instance is healthy, and again until callers can find its services, and
-    /// each of its registered actors. An upgrade is rolled back after that. Default: 10 s each.
+    /// Maximum time until a new instance is healthy, and again until callers can find its services.
+    /// An upgrade is rolled back after that. Default: 10 s each.
+    ///
+    /// Each registered actor gets this time too, plus the time for its required health checks.
     pub healthy: Duration,
     /// Maximum time for a module's [`health`](crate::Module::health) check. Default: 5 s.
     pub health: Duration,

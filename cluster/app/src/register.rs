@@ -112,7 +112,7 @@ pub trait Register {
 
     /// Runs a supervised actor on each replica, and registers it under a name, with health checks through its mailbox.
     ///
-    /// It restarts after each panic. Its panics restart the module only if that sets an [`intensity`](Registration::intensity).
+    /// It restarts after each panic. Its panics restart the module only if the module sets an [`intensity`](Registration::intensity).
     ///
     /// A reload starts it anew, and is refused if that would replace a healthy actor with an unhealthy one. The module's
     /// tasks begin after that check, so prepare the actor in its hook `started`.
@@ -292,7 +292,7 @@ impl AppBuilder {
 
     /// Runs a supervised actor on each replica, and registers it under a name, with health checks through its mailbox.
     ///
-    /// It restarts after each panic. Its panics restart the module only if that sets an [`intensity`](Registration::intensity).
+    /// It restarts after each panic. Its panics restart the module only if the module sets an [`intensity`](Registration::intensity).
     ///
     /// A reload starts it anew, and is refused if that would replace a healthy actor with an unhealthy one. The module's
     /// tasks begin after that check, so prepare the actor in its hook `started`.

@@ -7,7 +7,7 @@ use umbel_trail::Entry;
 
 use super::Shell;
 use crate::mail::Request;
-use crate::{AgentRef, State, StoreError};
+use crate::{Action, AgentRef, OWN_SPACE, State, StoreError};
 
 /// The beginning of the record that is a copy of an agent's random id.
 const ID_FORMAT: &str = "umbel-agent-id 1\n";
@@ -33,6 +33,19 @@ impl Shell {
         self.terminate(Request::Forget, context).await?;
         let recorded = async { runtime.trail().append(entry).and(runtime.trail().sync().await) };
         recorded.await.map_err(|why| StoreError::Failed(why.to_string()))
+    }
+
+    /// Deletes the notes of a guest that has only its own space. No later request has its key, so none could read them.
+    pub(super) async fn forget_notes_of_guest(&mut self) {
+        let agent = &self.agent;
+        let has_only_own_notes = agent.kind.agent.reached(Action::Remember).eq([OWN_SPACE]);
+        if let Some(memory) = &agent.setup.memory
+            && agent.is_guest()
+            && has_only_own_notes
+            && let Err(why) = memory.forget(agent.name()).await
+        {
+            tracing::warn!(target: "umbel::agent", agent = agent.name(), %why, "the notes of a guest were not deleted");
+        }
     }
 
     pub(super) async fn expire(&mut self, context: &mut Context<Self>) -> Result<(), StoreError> {

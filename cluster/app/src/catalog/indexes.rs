@@ -31,7 +31,9 @@ impl Index {
         let count_read = |fields: &BTreeSet<&[String]>| {
             fields.iter().filter(|it| it.iter().any(is_read)).count()
         };
-        now.difference(&before).any(|it| is_partly_read(it))
+        let former: BTreeSet<_> = before.difference(&now).copied().flatten().collect();
+        let is_renamed = |names: &[String]| names.iter().any(|it| former.contains(it));
+        now.difference(&before).any(|it| is_renamed(it) && is_partly_read(it))
             || count_read(&now) < count_read(&before)
     }
 }

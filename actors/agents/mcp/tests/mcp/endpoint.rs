@@ -7,6 +7,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream, Lines, 
 use umbel_agents::{Agent, Agents, Attachment, Budget, ToolOutput, Verdict};
 use umbel_http::{Bearer, HttpOptions, HttpServer, Routes};
 use umbel_mcp::{McpEndpoint, McpEndpointBuilder, McpServer};
+use umbel_services::{Placement, ServiceManager, ServiceOptions};
 use umbel_testkit::agents::*;
 
 use crate::servers::connect;
@@ -79,7 +80,9 @@ fn needs_approval() -> Value {
 
 #[tokio::test(start_paused = true)]
 async fn the_answer_of_an_agent_has_the_warnings_of_its_turn() {
-    let place = Place::new().await;
+    let mut place = Place::new().await;
+    let options = ServiceOptions { placement: Placement::Remote, ..ServiceOptions::default() };
+    place.services = ServiceManager::builder(&place.system).default_options(options).build();
     let budget = Budget { time: MINUTE / 2, ..Budget::default() };
     let kind = Agent::new("desk").tool::<Pay>("absent").budget(budget);
     let (agents, _) = start(place.builder(obedient()), kind).await;
