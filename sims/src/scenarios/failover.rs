@@ -100,7 +100,8 @@ pub(super) fn world(seed: u64) -> World {
             } else {
                 Duration::ZERO
             });
-            if pause.as_millis() > pause_max_ms + move_ms + stall_ms(&plan) {
+            let minority_ms = if has_voters { second_outage_ms(&plan) } else { 0 };
+            if pause.as_millis() > pause_max_ms + move_ms + stall_ms(&plan) + minority_ms {
                 Err(format!("actors have paused for {pause:?}"))
             } else {
                 Ok(())
@@ -122,6 +123,18 @@ fn loses_power(plan: &Plan) -> bool {
             AnyFault::Process(ProcessFault::Interrupt { by: Interruption::PowerLoss(_), .. })
         )
     })
+}
+
+/// Returns the longest time for which an explored fault stops a node beside the victim. Three voters can then lack a majority.
+fn second_outage_ms(plan: &Plan) -> u128 {
+    let down_ms = |(_, fault): (u64, &AnyFault)| match fault {
+        AnyFault::Process(ProcessFault::Interrupt {
+            by: Interruption::Kill(ms) | Interruption::PowerLoss(ms),
+            ..
+        }) => u128::from(*ms),
+        _ => 0,
+    };
+    plan.faults().map(down_ms).max().unwrap_or(0)
 }
 
 /// Returns the milliseconds that slow turns add to a pause: one stall on the old holder, and one on the new.
