@@ -28,18 +28,22 @@ impl Index {
         let is_read = |name: &String| self.words.contains(name);
         let is_partly_read =
             |names: &[String]| names.iter().any(is_read) && !names.iter().all(is_read);
-        let count_read = |fields: &BTreeSet<&[String]>| {
-            fields.iter().filter(|it| it.iter().any(is_read)).count()
+        let count_read =
+            |fields: &[&[String]]| fields.iter().filter(|it| it.iter().any(is_read)).count();
+        // Several structs can have a field of one name.
+        let count = |fields: &[&[String]], names: &[String]| {
+            fields.iter().filter(|it| **it == names).count()
         };
-        let former: BTreeSet<_> = before.difference(&now).copied().flatten().collect();
+        let changed = before.iter().filter(|it| count(&now, it) < count(&before, it));
+        let former: BTreeSet<_> = changed.copied().flatten().collect();
         let is_renamed = |names: &[String]| names.iter().any(|it| former.contains(it));
-        now.difference(&before).any(|it| is_renamed(it) && is_partly_read(it))
+        now.iter().any(|it| is_renamed(it) && is_partly_read(it))
             || count_read(&now) < count_read(&before)
     }
 }
 
 /// Returns the name and the aliases of each field, at any depth.
-fn names_of_fields(state: &Type) -> BTreeSet<&[String]> {
+fn names_of_fields(state: &Type) -> Vec<&[String]> {
     let mut fields = Vec::new();
     for shape in state.definitions.values().chain([&state.shape]) {
         collect_fields(shape, &mut fields);

@@ -304,7 +304,7 @@ impl Findings {
             // The catalog has only the type of the newest format.
             if !old.known.contains(&now.digest(Role::State)) {
                 let text = "its state has a lower `FORMAT` and a type that has never started, so the two cannot be compared. \
-                            Test it on the stored states with `Durables::check`, and then accept the change";
+                            Test it on the stored states with `Actors::check`, and then accept the change";
                 self.add(true, text.to_owned());
             }
         } else if usage.has_states && now.format == before.format {

@@ -20,6 +20,12 @@ const MIGRATIONS: &[Migration] = &[
     ),
 ];
 
+/// A nested struct whose field has the name of the indexed one.
+#[derive(Default, Serialize, Deserialize)]
+struct Deputy {
+    mail: String,
+}
+
 macro_rules! user {
     ($module:ident, $(#[$alias:meta])? $field:ident) => {
         mod $module {
@@ -27,6 +33,7 @@ macro_rules! user {
             pub(super) struct User {
                 $(#[$alias])?
                 $field: String,
+                deputy: super::Deputy,
             }
 
             #[umbel::actor(durable)]
