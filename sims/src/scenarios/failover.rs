@@ -39,6 +39,9 @@ const FAULT_MS: u64 = 5_000;
 /// The time at which shards move to a node that has joined.
 const BALANCE_MS: u64 = 12_700;
 
+/// The longest pause of a failover that waits for the lease.
+const LEASE_PAUSE_MS: u128 = 4_500;
+
 /// The choices of one seed.
 #[derive(Clone, Copy)]
 struct Story {
@@ -69,8 +72,8 @@ pub(super) fn world(seed: u64) -> World {
     let (fault, pause_max_ms) = match seed % 5 {
         0 => (Some(Fault::Kill { node, down_ms: 7_000 }), 1_500),
         1 => (Some(Fault::Kill { node, down_ms: 1 + chance.below(300) as u64 }), 2_500),
-        2 => (Some(Fault::Partition { side: vec![node], ms }), 4_500),
-        3 => (Some(Fault::Pause { node, ms }), 4_500),
+        2 => (Some(Fault::Partition { side: vec![node], ms }), LEASE_PAUSE_MS),
+        3 => (Some(Fault::Pause { node, ms }), LEASE_PAUSE_MS),
         _ => (None, 2_500),
     };
     let has_proof = seed % 5 == 1 && story.has_voters;
@@ -100,8 +103,9 @@ pub(super) fn world(seed: u64) -> World {
             } else {
                 Duration::ZERO
             });
-            let minority_ms = if has_voters { second_outage_ms(&plan) } else { 0 };
-            if pause.as_millis() > pause_max_ms + move_ms + stall_ms(&plan) + minority_ms {
+            let second_outage = second_outage_ms(&plan).filter(|_| has_voters);
+            let pause_max_ms = second_outage.map_or(pause_max_ms, |ms| ms + LEASE_PAUSE_MS);
+            if pause.as_millis() > pause_max_ms + move_ms + stall_ms(&plan) {
                 Err(format!("actors have paused for {pause:?}"))
             } else {
                 Ok(())
@@ -125,16 +129,18 @@ fn loses_power(plan: &Plan) -> bool {
     })
 }
 
-/// Returns the longest time for which an explored fault stops a node beside the victim. Three voters can then lack a majority.
-fn second_outage_ms(plan: &Plan) -> u128 {
+/// Returns the longest time for which an explored fault stops a node beside the victim.
+///
+/// Three voters can then lack a majority for that time, and the failover may wait for the lease afterwards.
+fn second_outage_ms(plan: &Plan) -> Option<u128> {
     let down_ms = |(_, fault): (u64, &AnyFault)| match fault {
         AnyFault::Process(ProcessFault::Interrupt {
             by: Interruption::Kill(ms) | Interruption::PowerLoss(ms),
             ..
-        }) => u128::from(*ms),
-        _ => 0,
+        }) => Some(u128::from(*ms)),
+        _ => None,
     };
-    plan.faults().map(down_ms).max().unwrap_or(0)
+    plan.faults().filter_map(down_ms).max()
 }
 
 /// Returns the milliseconds that slow turns add to a pause: one stall on the old holder, and one on the new.
