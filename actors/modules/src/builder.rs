@@ -255,6 +255,10 @@ impl RuntimeBuilder {
                 return Err(OrderError::Duplicate { module: name.clone() }.into());
             }
         }
+        #[cfg(feature = "database")]
+        let with_migrations = (made.iter().filter(|(_, it, _)| !it.migrations().is_empty()))
+            .map(|(name, ..)| name.clone())
+            .collect();
         let runs = |name: &String| self.config.run.as_ref().is_none_or(|run| run.contains(name));
         made.retain(|(name, ..)| !elsewhere.contains(name) && runs(name));
         let requires: Vec<_> =
@@ -324,6 +328,8 @@ impl RuntimeBuilder {
             options,
             factories,
             elsewhere,
+            #[cfg(feature = "database")]
+            with_migrations,
         };
         Ok(Plan { parts, handle: self.handle, modules })
     }

@@ -1,6 +1,7 @@
 //! The migrations of an application, without its start.
 
 use futures_util::future::BoxFuture;
+use umbel_database::__private::migrate_module;
 use umbel_database::{Database, Migration};
 use umbel_modules::__private::migrations;
 use umbel_modules::Runtime;
@@ -85,8 +86,9 @@ async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
     if database.kind() == umbel_database::DatabaseKind::Postgres {
         crate::members::Members::migrate(database).await?;
     }
+    let program = modules.iter().map(|(name, _)| name.clone()).collect();
     for (module, migrations) in modules {
-        database.migrate(&module, &migrations).await.map_err(AppError::start)?;
+        migrate_module(database, &module, &migrations, &program).await.map_err(AppError::start)?;
     }
     Ok(())
 }

@@ -397,7 +397,10 @@ impl Shared {
         if let Some(database) = self.resources.database.get()
             && !new_module.migrations().is_empty()
         {
-            database.migrate(new_module.name(), new_module.migrations()).await?;
+            let (name, migrations) = (new_module.name(), new_module.migrations());
+            let program = self.with_migrations.lock().clone();
+            umbel_database::__private::migrate_module(database, name, migrations, &program).await?;
+            self.with_migrations.lock().insert(name.to_owned());
         }
         Ok(())
     }

@@ -26,6 +26,8 @@ pub(crate) struct Parts {
     pub(crate) factories: BTreeMap<String, Factory>,
     pub(crate) elsewhere: BTreeSet<String>,
     #[cfg(feature = "database")]
+    pub(crate) with_migrations: BTreeSet<String>,
+    #[cfg(feature = "database")]
     pub(crate) database: DatabaseParts,
     #[cfg(feature = "http")]
     pub(crate) http: HttpParts,

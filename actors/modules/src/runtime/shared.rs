@@ -26,6 +26,9 @@ pub(super) struct Shared {
     pub(super) is_on_a_node: bool,
     /// All registered modules, loaded or not.
     pub(super) known: Mutex<BTreeMap<String, Factory>>,
+    /// The modules that have migrations, loaded or not.
+    #[cfg(feature = "database")]
+    pub(super) with_migrations: Mutex<BTreeSet<String>>,
     /// The number of instances that each module has had. It keeps counting across unload and load.
     pub(super) generations: Mutex<BTreeMap<String, u64>>,
     pub(super) table: ModuleTable,

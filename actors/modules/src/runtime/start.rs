@@ -81,6 +81,8 @@ impl Runtime {
                 elsewhere: parts.elsewhere,
                 is_on_a_node,
                 known: Mutex::new(parts.factories),
+                #[cfg(feature = "database")]
+                with_migrations: Mutex::new(parts.with_migrations),
                 generations: Mutex::default(),
                 supervisor,
                 changing: tokio::sync::Mutex::default(),

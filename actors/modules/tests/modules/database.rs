@@ -97,6 +97,23 @@ async fn migrations_run_once_and_after_those_of_required_modules() {
 }
 
 #[tokio::test]
+async fn migrations_do_not_run_again_after_a_rename_or_a_move_to_a_new_module() {
+    let (directory, seen) = (tempfile::tempdir().unwrap(), Seen::default());
+    for (name, other) in [("catalog", "blog"), ("goods", "blog"), ("wares", "goods")] {
+        let runtime = Runtime::builder("shop")
+            .module(tables(name, &[], CATALOG, &seen))
+            .module(tables(other, &[], &[], &seen))
+            .config(at(&directory))
+            .start()
+            .await
+            .unwrap();
+        let items = sqlx::query_scalar::<_, i64>("SELECT COUNT(*) FROM item");
+        assert_eq!(items.fetch_one(runtime.database().unwrap().pool()).await.unwrap(), 1);
+        assert!(runtime.shutdown(std::time::Duration::from_secs(60)).await);
+    }
+}
+
+#[tokio::test]
 async fn when_a_migration_fails_only_its_module_is_not_loaded() {
     const BROKEN: &[Migration] = &[Migration::new(1, "nonsense", "CREATE NONSENSE")];
     let (directory, seen) = (tempfile::tempdir().unwrap(), Seen::default());

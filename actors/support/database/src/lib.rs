@@ -149,6 +149,7 @@ pub use url::{DatabaseKind, DatabaseUrl, UrlError};
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::migrate::migrate_module;
     pub use crate::operation::begin_long_operation;
     pub use crate::statements::Statements;
     pub use crate::transaction::has_ended_early;

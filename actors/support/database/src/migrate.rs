@@ -5,9 +5,11 @@ mod foreign_keys;
 mod history;
 mod outside;
 mod plan;
+mod renames;
 mod script;
 mod statements;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -84,13 +86,15 @@ impl Database {
         module: &str,
         migrations: &[Migration],
     ) -> Result<Migrated, MigrateError> {
-        self.migrating(module, migrations).await
+        self.migrating(module, migrations, None).await
     }
 
+    /// Runs migrations. With the names of the `program`, it also recognizes a renamed module.
     fn migrating<'a>(
         &'a self,
         module: &'a str,
         migrations: &'a [Migration],
+        program: Option<&'a BTreeSet<String>>,
     ) -> BoxFuture<'a, Result<Migrated, MigrateError>> {
         Box::pin(async move {
             let plan = Plan::new(module, migrations, self.kind())?;
@@ -116,6 +120,22 @@ impl Database {
                     }
                     applied => applied.map_err(bookkeeping)?,
                 };
+                if applied.is_empty()
+                    && let Some(program) = program
+                {
+                    let copy = renames::copy_history(&mut transaction, &plan, program);
+                    let former = self.in_time(step_within, copy).await;
+                    if let Some(former) = former.flatten().map_err(bookkeeping)? {
+                        let committed = self.in_time(step_within, transaction.commit()).await;
+                        committed.flatten().map_err(bookkeeping)?;
+                        tracing::warn!(
+                            module,
+                            former,
+                            "the module's first migrations have run under another name, so they do not run again"
+                        );
+                        continue;
+                    }
+                }
                 migrated.version = applied.last().map(Applied::version);
                 let Next { migration, ahead } = plan.next(&applied, self.options().ahead)?;
                 let Some(migration) = migration else {
@@ -258,6 +278,20 @@ impl Database {
             committed => committed.map_err(failed),
         }
     }
+}
+
+/// Does the same as [`Database::migrate`], and continues the history of a renamed module. `program` has the names of
+/// the modules that have migrations.
+///
+/// # Errors
+/// Returns the errors of [`Database::migrate`].
+pub async fn migrate_module(
+    database: &Database,
+    module: &str,
+    migrations: &[Migration],
+    program: &BTreeSet<String>,
+) -> Result<Migrated, MigrateError> {
+    database.migrating(module, migrations, Some(program)).await
 }
 
 fn may_change_columns(sql: &str) -> bool {

@@ -74,6 +74,24 @@ pub(super) async fn read(
     rows.into_iter().map(applied).collect()
 }
 
+/// Returns the modules for which this migration has run.
+pub(super) async fn modules_with(
+    connection: &mut AnyConnection,
+    migration: &Migration,
+    kind: DatabaseKind,
+) -> Result<Vec<String>, sqlx::Error> {
+    if !table_exists(connection, kind).await? {
+        return Ok(Vec::new());
+    }
+    let query = "SELECT module FROM umbel_migrations WHERE version = $1 AND checksum = $2
+                ORDER BY module";
+    let modules = sqlx::query_scalar(query)
+        .bind(i64::from(migration.version()))
+        .bind(migration.checksum(kind))
+        .persistent(false);
+    modules.fetch_all(connection).await
+}
+
 /// Records that a migration has run.
 pub(super) async fn add(
     connection: &mut AnyConnection,

@@ -45,9 +45,9 @@ pub(super) struct Next<'a, 'b> {
 /// The migrations of a module, in order.
 #[derive(Debug)]
 pub(super) struct Plan<'a> {
-    module: &'a str,
-    migrations: &'a [Migration],
-    kind: DatabaseKind,
+    pub(super) module: &'a str,
+    pub(super) migrations: &'a [Migration],
+    pub(super) kind: DatabaseKind,
 }
 
 impl<'a> Plan<'a> {

@@ -1,7 +1,9 @@
 //! Migrations run once, in order, and completely or not at all, even if several programs migrate.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use umbel_database::__private::migrate_module;
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{Ahead, Database, DatabaseKind, MigrateError, Migrated, Migration};
 
@@ -18,6 +20,8 @@ const PRICE: Migration = Migration::new(
 pub(crate) async fn all(fixture: &Fixture) {
     migrations_run_once_and_in_order(fixture).await;
     modules_have_separate_migrations(fixture).await;
+    a_renamed_module_runs_only_its_new_migrations(fixture).await;
+    a_history_is_not_taken_from_a_present_module_or_from_one_that_differs(fixture).await;
     a_changed_or_missing_or_late_migration_is_refused_by_name(fixture).await;
     an_older_version_of_a_program_is_accepted(fixture).await;
     a_failed_migration_is_rolled_back(fixture).await;
@@ -64,6 +68,35 @@ async fn migrations_run_once_and_in_order(fixture: &Fixture) {
     // The state after a restart of the program.
     let database = Database::open_with(database.options().clone()).await.unwrap();
     assert_eq!(migrated(database.migrate("catalog", &[ITEM, TEA, PRICE]).await), (vec![], Some(4)));
+    database.close().await.unwrap();
+}
+
+/// Migrates a module of a program that has the named ones, and returns the numbers that have run.
+async fn ran(database: &Database, program: &[&str], migrations: &[Migration]) -> Vec<u32> {
+    let names: BTreeSet<_> = program.iter().map(|it| (*it).to_owned()).collect();
+    migrate_module(database, program[0], migrations, &names).await.unwrap().ran
+}
+
+async fn a_renamed_module_runs_only_its_new_migrations(fixture: &Fixture) {
+    let database = fixture.open().await;
+    assert_eq!(ran(&database, &["catalog"], &[ITEM]).await, [1]);
+    assert_eq!(ran(&database, &["goods"], &[ITEM, TEA]).await, [2]);
+    assert_eq!(ran(&database, &["wares"], &[ITEM, TEA, PRICE]).await, [4]);
+    assert!(ran(&database, &["goods"], &[ITEM, TEA]).await.is_empty(), "a rollback");
+    assert_eq!(items(&database).await, ["tea"]);
+    database.close().await.unwrap();
+}
+
+async fn a_history_is_not_taken_from_a_present_module_or_from_one_that_differs(fixture: &Fixture) {
+    const SHARED: Migration =
+        Migration::new(1, "items", "CREATE TABLE IF NOT EXISTS item (name TEXT PRIMARY KEY)");
+    const MILK: Migration = Migration::new(2, "milk", "INSERT INTO item (name) VALUES ('milk')");
+    let database = fixture.open().await;
+    assert_eq!(ran(&database, &["tea"], &[SHARED, TEA]).await, [1, 2]);
+    assert_eq!(ran(&database, &["milk"], &[SHARED, MILK]).await, [1, 2]);
+    assert_eq!(ran(&database, &["first"], &[SHARED]).await, [1]);
+    assert_eq!(ran(&database, &["second", "first"], &[SHARED]).await, [1]);
+    assert_eq!(migrated(database.migrate("third", &[SHARED]).await), (vec![1], Some(1)));
     database.close().await.unwrap();
 }
 
