@@ -166,6 +166,17 @@ impl Change<'_> {
                 }
             }
         }
+        if stored.is_none() && usage(new).indexes.is_empty() {
+            for old in self.predecessors(new).filter(|old| resembles(old, new)) {
+                // The check before a deploy has not run the migrations.
+                let is_certain = self.stage != Stage::Both && !old.is_removed && self.is_gone(old);
+                if is_certain || self.stage != Stage::Early {
+                    for index in &usage(old).indexes {
+                        findings.add(is_certain, index_of_former_kind(old, index));
+                    }
+                }
+            }
+        }
         findings
     }
 
@@ -232,6 +243,14 @@ fn renamed(old: &Entry, new: &Entry) -> String {
         ),
     };
     format!("it is new, and {} is missing. If that is a rename, {result}", old.name)
+}
+
+fn index_of_former_kind(old: &Entry, Index { name, .. }: &Index) -> String {
+    format!(
+        "it is new, and the unique index `{name}` covers only {}, which is missing. If that is a rename, the index \
+         admits duplicates. In a migration, drop it, or replace it with one for the new name",
+        old.name
+    )
 }
 
 fn changed_default(old: Option<&Entry>, new: &Entry) -> Option<String> {
@@ -355,6 +374,14 @@ impl Findings {
                      duplicates. In a migration, drop it, or replace it with one on `coalesce` of all the field's names"
                 ),
             );
+        }
+        if usage.has_states && new.version.format > old.version.format {
+            self.doubtful.extend(usage.indexes.iter().map(|Index { name, .. }| {
+                format!(
+                    "its `FORMAT` is higher, but idle actors keep their old rows. If `upgrade` converts a field of the unique \
+                     index `{name}`, that index has to give one value for both forms, or it misses duplicates"
+                )
+            }));
         }
     }
 }

@@ -148,11 +148,10 @@ async fn usage(
     };
     let counts = database.query_as(USAGE).bind(own.clone()).bind(source).bind(cursor);
     let (states, events, cursors): (i64, i64, i64) = counts.fetch_one(&mut *connection).await?;
-    let indexes = INDEXES[usize::from(database.kind() != DatabaseKind::Postgres)];
-    let indexes: Vec<(String, String)> =
-        database.query_as(indexes).fetch_all(&mut *connection).await?;
-    let indexes = indexes.into_iter().map(|(name, definition)| Index::new(name, &definition));
-    let indexes = indexes.filter(|it| name.is_kind() && it.is_of_kind(&own)).collect();
+    let indexes = match name {
+        Name::Kind(kind) => unique_indexes(database, connection, kind).await?,
+        _ => Vec::new(),
+    };
     let mail = database.query_scalar(MAIL).bind(own).bind(MAIL_MAX as i64);
     let mail: Vec<String> = mail.fetch_all(&mut *connection).await?;
     Ok(Usage {
@@ -163,6 +162,17 @@ async fn usage(
         has_more_mail: mail.len() == MAIL_MAX,
         indexes,
     })
+}
+
+async fn unique_indexes(
+    database: &Database,
+    connection: &mut AnyConnection,
+    kind: &str,
+) -> Result<Vec<Index>, Failure> {
+    let sql = INDEXES[usize::from(database.kind() != DatabaseKind::Postgres)];
+    let all: Vec<(String, String)> = database.query_as(sql).fetch_all(connection).await?;
+    let all = all.into_iter().map(|(name, definition)| Index::new(name, &definition));
+    Ok(all.filter(|it| it.is_of_kind(kind)).collect())
 }
 
 /// Returns the outermost variant in the beginning of a message.

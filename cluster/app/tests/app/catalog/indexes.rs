@@ -91,6 +91,76 @@ async fn a_new_alias_is_refused_if_the_unique_index_reads_only_the_new_name() {
     assert!(why.contains("the unique index `user_email`"), "{why}");
 }
 
+/// The kind `User` of [`first`] under another name.
+#[derive(Default, Serialize, Deserialize)]
+struct Member {
+    mail: String,
+    deputy: Deputy,
+}
+
+#[umbel::actor(durable)]
+impl Member {
+    pub fn set(&mut self, address: String) {
+        self.mail = address;
+    }
+}
+
+#[tokio::test]
+async fn a_renamed_kind_is_refused_until_it_has_the_unique_index() {
+    const RENAME: &[Migration] = &[
+        MIGRATIONS[0],
+        Migration::new(2, "rows", "UPDATE umbel_state SET kind = 'Member' WHERE kind = 'User'"),
+        Migration::new(
+            3,
+            "index",
+            "DROP INDEX user_mail;
+            CREATE UNIQUE INDEX member_mail ON umbel_state ((state->>'mail')) WHERE kind = 'Member'",
+        ),
+    ];
+    let site = Site::new(None);
+    let with = |count: usize| site.alone().migrations(&RENAME[..count]);
+    let app = with(1).durable::<first::User>().start().await.unwrap();
+    app.get::<first::User>("ada").set("a@example.com".to_owned()).await.unwrap();
+    stop(&app).await;
+
+    let why = refusal(with(2).durable::<Member>()).await;
+    assert!(why.contains("the unique index `user_mail` covers only the kind `User`"), "{why}");
+    let warnings = with(3).durable::<Member>().check_changes().await.unwrap().warnings;
+    assert!(warnings.iter().any(|it| it.contains("`user_mail`")), "{warnings:?}");
+
+    let app = with(3).durable::<Member>().start().await.unwrap();
+    assert!(app.get::<Member>("bob").set("a@example.com".to_owned()).await.is_err());
+    stop(&app).await;
+}
+
+/// The kind `User` of [`first`] with a higher format.
+#[derive(Default, Serialize, Deserialize)]
+struct User {
+    mail: String,
+    deputy: Deputy,
+}
+
+#[umbel::actor(durable)]
+impl User {
+    const FORMAT: u32 = 2;
+
+    pub fn set(&mut self, address: String) {
+        self.mail = address.to_lowercase();
+    }
+}
+
+#[tokio::test]
+async fn a_higher_format_warns_of_a_unique_index() {
+    let site = Site::new(None);
+    let program = || site.alone().migrations(&MIGRATIONS[..1]);
+    let app = program().durable::<first::User>().start().await.unwrap();
+    app.get::<first::User>("ada").set("A@example.com".to_owned()).await.unwrap();
+    stop(&app).await;
+    let checked = program().durable::<User>().check_changes().await.unwrap();
+    let [warning] = checked.warnings.as_slice() else { panic!("{checked:?}") };
+    assert!(warning.contains("converts a field of the unique index `user_mail`"), "{warning}");
+}
+
 #[tokio::test]
 async fn a_setting_accepts_a_change_without_a_new_build() {
     let site = Site::new(None);
