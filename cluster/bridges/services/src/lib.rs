@@ -44,10 +44,12 @@
 #![cfg(feature = "services")]
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, select};
 use umbel_cluster::{Discovery, HealthCheck, Node, Offer, Query};
 use umbel_services::{Directory, DirectoryError, Follow, Instance, ServiceMessage, ServiceView};
 
@@ -60,6 +62,9 @@ const PLACE: &str = "umbel.place";
 
 /// The metadata key of an instance that shuts down. Other nodes call it only if there is no other.
 const LEAVING: &str = "umbel.leaving";
+
+/// The second name of each instance on a node that gives way. Other nodes call it only if there is no other.
+const GIVING_WAY: &str = "umbel.giving-way";
 
 /// The directory of the services on all linked nodes. Cheap to clone.
 #[derive(Clone)]
@@ -78,20 +83,18 @@ impl ClusterDirectory {
 impl Directory for ClusterDirectory {
     fn follow(&self, service: &str) -> Box<dyn Follow> {
         let discovery = self.node.discovery(Query::name(service).tag(SERVICE_TAG));
-        Box::new(Followed { discovery, listed: None })
+        let giving_way = self.node.discovery(Query::name(GIVING_WAY));
+        Box::new(Followed { discovery, giving_way, listed: None })
     }
 
     fn register(&self, view: ServiceView) -> BoxFuture<'_, Result<(), DirectoryError>> {
         Box::pin(async move {
             let place = format!("{:016x}", self.node.system().random());
-            let checked = view.clone();
+            let checked = Arc::new(Checked::new(&self.node, &view));
             let offer = Offer {
                 tags: [SERVICE_TAG.to_owned()].into(),
                 metadata: [(PLACE.to_owned(), place)].into(),
-                check: HealthCheck::custom(move || {
-                    let is_well = checked.is_well();
-                    async move { is_well }
-                }),
+                check: HealthCheck::custom(move || checked.clone().check()),
                 ..Offer::default()
             };
             let registered = self.node.register_with(view.name(), view.address(), offer).await;
@@ -103,7 +106,10 @@ impl Directory for ClusterDirectory {
     }
 
     fn deregister(&self, view: ServiceView) -> BoxFuture<'_, ()> {
-        Box::pin(async move { self.node.unregister(view.name(), view.address()).await })
+        Box::pin(async move {
+            self.node.unregister(view.name(), view.address()).await;
+            self.node.unregister(GIVING_WAY, view.address()).await;
+        })
     }
 
     fn mark_as_leaving(&self, view: ServiceView) -> BoxFuture<'_, bool> {
@@ -126,39 +132,78 @@ impl Directory for ClusterDirectory {
     }
 }
 
+/// A registered instance on this node.
+struct Checked {
+    node: Node,
+    view: ServiceView,
+    /// True if it has the name [`GIVING_WAY`].
+    gives_way: AtomicBool,
+}
+
+impl Checked {
+    fn new(node: &Node, view: &ServiceView) -> Self {
+        Self { node: node.clone(), view: view.clone(), gives_way: AtomicBool::new(false) }
+    }
+
+    /// Reports to the other nodes whether this one gives way, and returns whether the instance is healthy.
+    async fn check(self: Arc<Self>) -> bool {
+        let Self { node, view, .. } = &*self;
+        let gives_way = node.owner().is_some_and(|it| it.gives_way().is_some());
+        if gives_way != self.gives_way.load(Ordering::Relaxed) {
+            let has_name = if gives_way {
+                let offer = Offer { check: HealthCheck::None, ..Offer::default() };
+                node.register_with(GIVING_WAY, view.address(), offer).await.is_ok()
+            } else {
+                node.unregister(GIVING_WAY, view.address()).await;
+                false
+            };
+            self.gives_way.store(has_name, Ordering::Relaxed);
+        }
+        view.is_well()
+    }
+}
+
 /// The instances of one service, as the registry reports them.
 struct Followed {
     discovery: Discovery<ServiceMessage>,
+    giving_way: Discovery<ServiceMessage>,
     /// The current instances. `None` if they may have changed since they were last read.
     listed: Option<Arc<[Instance]>>,
 }
 
 impl Follow for Followed {
     fn instances(&mut self) -> Arc<[Instance]> {
-        while self.discovery.changed().now_or_never().is_some() {
-            self.listed = None;
-        }
-        let Self { discovery, listed } = self;
-        listed.get_or_insert_with(|| preferred(discovery.instances())).clone()
+        while self.next_change().now_or_never().is_some() {}
+        let Self { discovery, giving_way, listed } = self;
+        let list = || preferred(discovery.instances(), giving_way.instances());
+        listed.get_or_insert_with(list).clone()
     }
 
     fn changed(&mut self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            self.discovery.changed().await;
-            self.listed = None;
-        })
+        Box::pin(self.next_change())
     }
 }
 
-/// Leaves out the instances that shut down on other nodes, unless there are no others.
-fn preferred(all: &[umbel_cluster::Instance<ServiceMessage>]) -> Arc<[Instance]> {
-    let staying =
-        all.iter().filter(|it| it.address.node().is_none() || !it.metadata.contains_key(LEAVING));
+impl Followed {
+    async fn next_change(&mut self) {
+        select(pin!(self.discovery.changed()), pin!(self.giving_way.changed())).await;
+        self.listed = None;
+    }
+}
+
+type Found = umbel_cluster::Instance<ServiceMessage>;
+
+/// Leaves out the instances on other nodes that shut down or give way, unless there are no others.
+fn preferred(all: &[Found], giving_way: &[Found]) -> Arc<[Instance]> {
+    let is_avoided = |it: &Found| {
+        it.metadata.contains_key(LEAVING) || giving_way.iter().any(|other| other.node == it.node)
+    };
+    let staying = all.iter().filter(|it| it.address.node().is_none() || !is_avoided(it));
     let staying: Arc<[Instance]> = staying.map(instance).collect();
     if staying.is_empty() { all.iter().map(instance).collect() } else { staying }
 }
 
-fn instance(found: &umbel_cluster::Instance<ServiceMessage>) -> Instance {
+fn instance(found: &Found) -> Instance {
     let place = found.metadata.get(PLACE).and_then(|place| u64::from_str_radix(place, 16).ok());
     Instance {
         address: found.address.clone(),

@@ -99,6 +99,11 @@ impl Caller {
                     let now = Instant::now();
                     let other = self.pick(now, plan, &asked);
                     let Some(other) = other.filter(|one| !asked.contains(&one.address)) else { continue };
+                    // This node shuts down, and might cut off a copy of what another node will finish.
+                    let comes_here = other.address.node().is_none() && asked[0].node().is_some();
+                    if is_default && comes_here && self.system.is_ending() && !first.is_silent(now) {
+                        continue;
+                    }
                     // A hedge away from a silent instance moves work, and does not double it.
                     if !first.is_silent(now) || other.standing.is_silent(now) {
                         permit.held = permit.held.take().or(acquired);

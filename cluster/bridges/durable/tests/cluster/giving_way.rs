@@ -7,9 +7,10 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel::Node;
-use umbel::cluster::{Identity, MemoryNetwork};
+use umbel::cluster::{ClusterDirectory, Identity, MemoryNetwork};
 use umbel::durable::{Actors, Durables, MemoryStore, Options, StoreLog, Turn};
 use umbel::ownership::Ownership;
+use umbel::services::{ServiceHost, ServiceManager};
 
 use crate::switch::Switch;
 
@@ -95,6 +96,42 @@ async fn an_idle_node_without_its_store_gives_way_says_why_and_takes_part_after_
         assert_eq!(healthy.holders().await, "abc");
         assert_eq!((sick.owned.is_ready(), sick.finding()), (true, None));
     }
+}
+
+/// A service that knows the name of its node.
+struct Desk(&'static str);
+
+#[umbel::actor(service)]
+impl Desk {
+    pub fn node_name(&self) -> String {
+        self.0.into()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_on_a_node_that_gives_way_is_called_only_if_no_other_node_has_it() {
+    let store = MemoryStore::new();
+    let members = Member::three(&store).await;
+    let mut managers = Vec::new();
+    for (member, name) in members.iter().zip(["a", "b", "c"]) {
+        let node = member.owned.node();
+        let services = ServiceManager::builder(node.system());
+        let services = services.directory(ClusterDirectory::new(node)).build();
+        services.start(ServiceHost::new("all", move || Desk(name))).await.unwrap();
+        managers.push(services);
+    }
+    managers[2].start(ServiceHost::new("single", || Desk("c"))).await.unwrap();
+    let called = async |service| -> String {
+        let calls = (0..6).map(|_| managers[0].call(service, desk::NodeName {}));
+        let names = join_all(calls).await.into_iter().map(Result::unwrap);
+        BTreeSet::from_iter(names).into_iter().collect()
+    };
+    members[2].switch.disconnect();
+    sleep(15 * SECOND).await;
+    assert_eq!([called("all").await, called("single").await], ["ab", "c"]);
+    members[2].switch.connect(&store);
+    sleep(20 * SECOND).await;
+    assert_eq!(called("all").await, "abc");
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use umbel_cluster::Node;
+use umbel_cluster::{Identity, MemoryNetwork, Node};
 use umbel_cluster_services::ClusterDirectory;
 use umbel_services::{
     CallError, CallOptions, ConfigFormat, Executed, HostOptions, Hosted, Policy, ServiceManager,
@@ -76,6 +76,32 @@ async fn calls_rotate_over_all_nodes_unless_the_policy_is_local_first() {
         on_b.call("desk", Echo("x".into())).await.unwrap();
     }
     assert_eq!((book_a.executed(), book_b.executed()), (before.0 + 5, before.1 + 15));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_shuts_down_does_not_hedge_a_remote_call_on_itself() {
+    let network = MemoryNetwork::new();
+    let node = |name: &str| {
+        let identity = Identity::new("shop".parse().unwrap(), name.parse().unwrap());
+        Node::builder().transport(network.transport(identity)).listen(name)
+    };
+    let a = node("a").start().await.unwrap();
+    let b = node("b").join(["a"]).start().await.unwrap();
+    let [on_a, on_b] = [&a, &b].map(|it| services(it, ServiceOptions::default()));
+    let (_, book_a) = start(&on_a, HostOptions::default()).await;
+    let (_, book_b) = start(&on_b, HostOptions::default()).await;
+    found(&on_b, 2).await;
+    // The next call goes to `a`.
+    while book_b.executed() == 0 {
+        on_b.call("desk", Echo("x".into())).await.unwrap();
+    }
+    let _ending = b.system().begin_end(60 * SECOND);
+    let (answer, ()) = tokio::join!(on_b.call("desk", WaitAgain), async {
+        tokio::time::sleep(25 * SECOND).await;
+        assert_eq!((book_a.running(), book_b.running()), (1, 0));
+        book_a.gate.add_permits(1);
+    });
+    assert_eq!(answer, Ok(1));
 }
 
 #[tokio::test]
