@@ -66,6 +66,8 @@ struct Feeds {
     /// True if the main feed has sent an item, and has no positions.
     has_begun: bool,
     has_sent_reset: bool,
+    /// True once a feed has brought the client's last id.
+    has_read_id: bool,
     /// True if the client's messages are handled.
     has_handler: bool,
     signals: Arc<Signals>,
@@ -152,12 +154,15 @@ impl Feeds {
 
     fn poll_source(&mut self, index: usize, context: &mut Context<'_>) -> Poll<Option<Event>> {
         let polled = self.sources[index].poll(context);
-        // A feed that has not begun yet must keep its entry in the ids.
-        if let Some(id) = self.sources[index].progress.client_id.take() {
+        let client_id = self.sources[index].progress.client_id.take();
+        self.sources[index].starts_at_id |= client_id.is_some();
+        if let Some(id) = client_id
+            && !replace(&mut self.has_read_id, true)
+        {
             if self.has_other_namesakes(&id) {
                 return self.reset("invalid");
             }
-            self.sources[index].starts_at_id = true;
+            // A feed that has not begun yet must keep its entry in the ids.
             for source in self.sources.iter_mut().filter(|it| it.sent.is_none()) {
                 source.sent = entry_of(&id, source.progress.label);
             }
