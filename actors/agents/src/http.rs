@@ -18,6 +18,7 @@ use umbel_actors::__private::LogThrottle;
 use umbel_http::{Bearer, Problem, Readiness};
 
 use crate::agents::all_approvals;
+use crate::handle::of_request;
 use crate::{AgentError, Agents, Event, Prompt, Verdict};
 
 type Name = Path<(String, String)>;
@@ -89,7 +90,7 @@ async fn talk(
     Json(talk): Json<Talk>,
 ) -> Result<Response, AgentError> {
     let turn = agents.get(&kind, &key)?.begin(Prompt::new(talk.text).id(talk.id)).await?;
-    let turn = turn.of_request();
+    let turn = of_request(turn);
     let turn = if talk.details { turn.with_details() } else { turn };
     let events = stream::unfold(turn, |mut turn| async {
         let (name, data) = match turn.next().await? {

@@ -125,12 +125,6 @@ impl Turn {
         })
     }
 
-    /// Marks the turn as one that an HTTP request waits for. A shutdown interrupts it before it closes the connection.
-    pub(crate) fn of_request(mut self) -> Self {
-        self.is_request = true;
-        self
-    }
-
     /// Adds the events for a user interface: reasoning, tokens, outages, and calls with their arguments and results.
     pub fn with_details(mut self) -> Self {
         self.has_details = true;
@@ -230,9 +224,10 @@ impl Turn {
     }
 }
 
-/// Marks a turn as one that an HTTP request waits for.
-pub fn of_request(turn: Turn) -> Turn {
-    turn.of_request()
+/// Marks a turn as one that an HTTP request waits for. A shutdown interrupts it before it closes the connection.
+pub fn of_request(mut turn: Turn) -> Turn {
+    turn.is_request = true;
+    turn
 }
 
 /// The events that a caller fetches from another node.

@@ -25,6 +25,7 @@ use self::format::Format;
 use self::request::Chat;
 use crate::Agents;
 use crate::handle::guest_prefix;
+use crate::handle::of_request;
 
 /// Maximum size of a request. The largest attachments need 11 MiB in Base64.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
@@ -85,9 +86,8 @@ async fn complete(
     let (created, form) = (agents.0.system.clock().now().as_secs(), chat.form());
     let head = json!({ "id": random, "created": created, "model": chat.model });
     drop(chat);
-    let work = async move {
-        answer::of(agent.begin(prompt).await?.of_request(), head, form, format).await
-    };
+    let work =
+        async move { answer::of(of_request(agent.begin(prompt).await?), head, form, format).await };
     let work = work.map(IntoResponse::into_response).boxed();
     let Some(number) = number else { return Ok(work.await) };
 

@@ -68,6 +68,20 @@ async fn the_notes_of_a_guest_are_deleted_with_it() {
 }
 
 #[tokio::test]
+async fn the_notes_of_a_guest_in_a_shared_space_outlast_it() {
+    let place = Place::new().await;
+    let database = sqlite(&place).await;
+    let builder = place.builder(obedient()).memory(Memory::open(&database).await.unwrap());
+    let builder = builder.sessions(DatabaseSessions::open(&database).await.unwrap());
+    let (agents, _) = start(builder, desk().remembers("shop")).await;
+    let guest = agents.get("desk", &(__private::guest_prefix("desk") + "1")).unwrap();
+    say(&guest, r#"remember_shop {"text": "coffee"}"#).await;
+    let count = async |sql: &'static str| database.pool().fetch_all(sql).await.unwrap().len();
+    until(async || count("SELECT 1 FROM agent_record").await == 0).await;
+    assert_eq!(count("SELECT 1 FROM agent_note").await, 1);
+}
+
+#[tokio::test]
 async fn nodes_that_share_their_sessions_share_at_most() {
     let places = [Place::new().await, Place::new().await];
     let store = DatabaseSessions::open(&sqlite(&places[0]).await).await.unwrap();

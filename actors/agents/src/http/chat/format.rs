@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::answer::Failure;
 use super::schema;
 use crate::expectation::{Expectation, Judged};
+use crate::handle::of_request;
 use crate::{AgentRef, End, Outcome, Prompt, Turn};
 
 /// The expectation of a typed turn, with the caller's schema in place of a type.
@@ -51,7 +52,7 @@ impl Format {
                         "the turn has ended, but its answer does not fit `response_format`, and was not corrected: {why}"
                     ))
                 })?;
-                Ok(Next::Correction(Box::new(turn.of_request())))
+                Ok(Next::Correction(Box::new(of_request(turn))))
             }
         }
     }
