@@ -23,7 +23,8 @@ pub(crate) fn install(settings: &Settings, closing: &Closing) -> Result<(), AppE
         return Ok(());
     }
     let wanted = env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
-    let levels = EnvFilter::new(format!("info,openraft=off,sqlx::postgres::notice=warn,{wanted}"));
+    let quiet = "openraft=off,rmcp=warn,sqlx::postgres::notice=warn";
+    let levels = EnvFilter::new(format!("info,{quiet},{wanted}"));
     // ractor's span of an actor is entered at each poll, and shows only an id that Umbel does not use.
     let is_wanted = |it: &Metadata<'_>| !(it.is_span() && it.target().starts_with("ractor::"));
     let filter = filter_fn(is_wanted).with_max_level_hint(LevelFilter::TRACE).and(levels);
