@@ -129,9 +129,9 @@ fn loses_power(plan: &Plan) -> bool {
     })
 }
 
-/// Returns the longest time for which an explored fault stops a node beside the victim.
+/// Returns the longest time for which an explored fault stops a node. The plan does not name that node.
 ///
-/// Three voters can then lack a majority for that time, and the failover may wait for the lease afterwards.
+/// If it is not the victim, three voters can lack a majority for that time, and the failover may wait for the lease afterwards.
 fn second_outage_ms(plan: &Plan) -> Option<u128> {
     let down_ms = |(_, fault): (u64, &AnyFault)| match fault {
         AnyFault::Process(ProcessFault::Interrupt {

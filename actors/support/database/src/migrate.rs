@@ -131,7 +131,8 @@ impl Database {
                         tracing::warn!(
                             module,
                             former,
-                            "the module's first migrations have run under another name, so they do not run again"
+                            "the module's first migrations have run under another name, so they do not run again; \
+                             if you have dropped their tables, delete the rows of both names in `umbel_migrations`"
                         );
                         continue;
                     }

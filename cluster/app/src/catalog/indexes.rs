@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use umbel_shapes::shape::{Member, Shape, Type};
+use umbel_shapes::shape::{Shape, Type};
 
 /// A unique index, as far as the quoted texts of its definition show it.
 pub(super) struct Index {
@@ -24,12 +24,10 @@ impl Index {
 
     /// Returns whether this index would miss values of a field of `new`, unlike with `old`.
     pub(super) fn loses_a_field(&self, old: &Type, new: &Type) -> bool {
-        let (before, now) = (names_of_fields(old), names_of_fields(new));
-        let is_read = |name: &String| self.words.contains(name);
+        let (before, now) = (self.reachable_fields(old), self.reachable_fields(new));
         let is_partly_read =
-            |names: &[String]| names.iter().any(is_read) && !names.iter().all(is_read);
-        let count_read =
-            |fields: &[&[String]]| fields.iter().filter(|it| it.iter().any(is_read)).count();
+            |names: &[String]| self.reads(names) && !names.iter().all(|it| self.words.contains(it));
+        let count_read = |fields: &[&[String]]| fields.iter().filter(|it| self.reads(it)).count();
         // Several structs can have a field of one name.
         let count = |fields: &[&[String]], names: &[String]| {
             fields.iter().filter(|it| **it == names).count()
@@ -40,26 +38,32 @@ impl Index {
         now.iter().any(|it| is_renamed(it) && is_partly_read(it))
             || count_read(&now) < count_read(&before)
     }
-}
 
-/// Returns the name and the aliases of each field, at any depth.
-fn names_of_fields(state: &Type) -> Vec<&[String]> {
-    let mut fields = Vec::new();
-    for shape in state.definitions.values().chain([&state.shape]) {
-        collect_fields(shape, &mut fields);
-    }
-    fields.into_iter().map(|it| it.names.as_slice()).collect()
-}
-
-fn collect_fields<'a>(shape: &'a Shape, fields: &mut Vec<&'a Member>) {
-    match shape {
-        Shape::Builtin(_, parts) => parts.iter().for_each(|it| collect_fields(it, fields)),
-        Shape::Fields(members) | Shape::Variants(members) => {
-            if matches!(shape, Shape::Fields(_)) {
-                fields.extend(members);
+    /// Returns the name and the aliases of each field that the index may read, and of the fields beside those.
+    fn reachable_fields<'a>(&self, state: &'a Type) -> Vec<&'a [String]> {
+        let (mut fields, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut shapes = vec![&state.shape];
+        while let Some(shape) = shapes.pop() {
+            match shape {
+                Shape::Builtin(_, parts) => shapes.extend(parts),
+                Shape::Variants(variants) => shapes.extend(variants.iter().map(|it| &it.shape)),
+                Shape::Fields(members) => {
+                    fields.extend(members.iter().map(|it| it.names.as_slice()));
+                    // A field of a tuple has no name.
+                    let read =
+                        members.iter().filter(|it| it.names.is_empty() || self.reads(&it.names));
+                    shapes.extend(read.map(|it| &it.shape));
+                }
+                Shape::Named(name) if seen.insert(name) => {
+                    shapes.extend(state.definitions.get(name));
+                }
+                Shape::Named(_) | Shape::Reply(_) => {}
             }
-            members.iter().for_each(|it| collect_fields(&it.shape, fields));
         }
-        Shape::Reply(_) | Shape::Named(_) => {}
+        fields
+    }
+
+    fn reads(&self, names: &[String]) -> bool {
+        names.iter().any(|it| self.words.contains(it))
     }
 }

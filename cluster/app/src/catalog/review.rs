@@ -166,15 +166,13 @@ impl Change<'_> {
                 }
             }
         }
-        if stored.is_none() && usage(new).indexes.is_empty() {
+        // A migration may have moved the rows to the new name, and left the index behind.
+        if stored.is_none() && self.stage != Stage::Early {
             for old in self.predecessors(new).filter(|old| resembles(old, new)) {
-                // The check before a deploy has not run the migrations.
-                let is_certain = self.stage != Stage::Both && !old.is_removed && self.is_gone(old);
-                if is_certain || self.stage != Stage::Early {
-                    for index in &usage(old).indexes {
-                        findings.add(is_certain, index_of_former_kind(old, index));
-                    }
-                }
+                let covers_new =
+                    |it: &Index| usage(new).indexes.iter().any(|own| own.name == it.name);
+                let left = usage(old).indexes.iter().filter(|it| !covers_new(it));
+                findings.doubtful.extend(left.map(|it| index_of_former_kind(old, it)));
             }
         }
         findings

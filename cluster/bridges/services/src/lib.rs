@@ -152,7 +152,9 @@ impl Checked {
         if gives_way != self.gives_way.load(Ordering::Relaxed) {
             let has_name = if gives_way {
                 let offer = Offer { check: HealthCheck::None, ..Offer::default() };
-                node.register_with(GIVING_WAY, view.address(), offer).await.is_ok()
+                // A wait for a slow peer would fail this check. The next one tries again.
+                let registration = node.register_with(GIVING_WAY, view.address(), offer);
+                registration.now_or_never().is_some_and(|it| it.is_ok())
             } else {
                 node.unregister(GIVING_WAY, view.address()).await;
                 false
@@ -196,7 +198,8 @@ type Found = umbel_cluster::Instance<ServiceMessage>;
 /// Leaves out the instances on other nodes that shut down or give way, unless there are no others.
 fn preferred(all: &[Found], giving_way: &[Found]) -> Arc<[Instance]> {
     let is_avoided = |it: &Found| {
-        it.metadata.contains_key(LEAVING) || giving_way.iter().any(|other| other.node == it.node)
+        it.metadata.contains_key(LEAVING)
+            || giving_way.iter().any(|other| other.address == it.address)
     };
     let staying = all.iter().filter(|it| it.address.node().is_none() || !is_avoided(it));
     let staying: Arc<[Instance]> = staying.map(instance).collect();

@@ -1,7 +1,8 @@
 //! The history of a module that has had another name.
 //!
 //! A name is a former one if the program has no migrations under it, and the module's migrations begin with its whole
-//! history. That SQL has run on this database. A second run would fail, do nothing, or change the data twice.
+//! history. That SQL has run on this database. While its tables exist, a second run would fail, do nothing, or change
+//! the data twice.
 
 use std::collections::BTreeSet;
 

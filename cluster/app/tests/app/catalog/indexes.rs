@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use umbel::database::Migration;
+use umbel_testkit::log::Warnings;
 
 use super::{Site, change_in, refusal, run};
 use crate::fixture::stop;
@@ -106,16 +107,10 @@ impl Member {
 }
 
 #[tokio::test]
-async fn a_renamed_kind_is_refused_until_it_has_the_unique_index() {
+async fn a_renamed_kind_warns_of_a_unique_index_that_names_only_the_old_one() {
     const RENAME: &[Migration] = &[
         MIGRATIONS[0],
         Migration::new(2, "rows", "UPDATE umbel_state SET kind = 'Member' WHERE kind = 'User'"),
-        Migration::new(
-            3,
-            "index",
-            "DROP INDEX user_mail;
-            CREATE UNIQUE INDEX member_mail ON umbel_state ((state->>'mail')) WHERE kind = 'Member'",
-        ),
     ];
     let site = Site::new(None);
     let with = |count: usize| site.alone().migrations(&RENAME[..count]);
@@ -123,14 +118,10 @@ async fn a_renamed_kind_is_refused_until_it_has_the_unique_index() {
     app.get::<first::User>("ada").set("a@example.com".to_owned()).await.unwrap();
     stop(&app).await;
 
-    let why = refusal(with(2).durable::<Member>()).await;
-    assert!(why.contains("the unique index `user_mail` covers only the kind `User`"), "{why}");
-    let warnings = with(3).durable::<Member>().check_changes().await.unwrap().warnings;
-    assert!(warnings.iter().any(|it| it.contains("`user_mail`")), "{warnings:?}");
-
-    let app = with(3).durable::<Member>().start().await.unwrap();
-    assert!(app.get::<Member>("bob").set("a@example.com".to_owned()).await.is_err());
-    stop(&app).await;
+    let warnings = Warnings::record();
+    run(with(2).durable::<Member>()).await;
+    let text = warnings.text();
+    assert!(text.contains("the unique index `user_mail` covers only the kind `User`"), "{text}");
 }
 
 /// The kind `User` of [`first`] with a higher format.
@@ -159,6 +150,38 @@ async fn a_higher_format_warns_of_a_unique_index() {
     let checked = program().durable::<User>().check_changes().await.unwrap();
     let [warning] = checked.warnings.as_slice() else { panic!("{checked:?}") };
     assert!(warning.contains("converts a field of the unique index `user_mail`"), "{warning}");
+}
+
+mod other_deputy {
+    use super::{Deserialize, Serialize};
+
+    #[derive(Default, Serialize, Deserialize)]
+    struct Deputy {
+        #[serde(alias = "email")]
+        mail: String,
+    }
+
+    #[derive(Default, Serialize, Deserialize)]
+    pub(super) struct User {
+        mail: String,
+        deputy: Deputy,
+    }
+
+    #[umbel::actor(durable)]
+    impl User {
+        pub fn set(&mut self, address: String) {
+            self.mail = address;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_nested_field_with_the_name_of_an_indexed_one_can_get_an_alias() {
+    let site = Site::new(None);
+    let program = || site.alone().migrations(&MIGRATIONS[..1]);
+    run(program().durable::<first::User>()).await;
+    let checked = program().durable::<other_deputy::User>().check_changes().await.unwrap();
+    assert_eq!(checked.warnings, [""; 0]);
 }
 
 #[tokio::test]
