@@ -96,13 +96,21 @@ async fn migrations_run_once_and_after_those_of_required_modules() {
     assert_eq!(first, ["catalog: item umbel_migrations", "ordering: item orders umbel_migrations"]);
 }
 
+struct WithoutMigrations(&'static str);
+
+impl Module for WithoutMigrations {
+    fn name(&self) -> &str {
+        self.0
+    }
+}
+
 #[tokio::test]
 async fn migrations_do_not_run_again_after_a_rename_or_a_move_to_a_new_module() {
     let (directory, seen) = (tempfile::tempdir().unwrap(), Seen::default());
     for (name, other) in [("catalog", "blog"), ("goods", "blog"), ("wares", "goods")] {
         let runtime = Runtime::builder("shop")
             .module(tables(name, &[], CATALOG, &seen))
-            .module(tables(other, &[], &[], &seen))
+            .module(move || WithoutMigrations(other))
             .config(at(&directory))
             .start()
             .await
