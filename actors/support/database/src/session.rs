@@ -46,7 +46,7 @@ pub(crate) async fn check_pooler(
     if is_passed_through {
         tracing::warn!(
             %url,
-            "the pooler does not track prepared statements, so your own queries can fail or run another client's statement, \
+            "the pooler does not track the statements that clients prepare, so your own queries can fail or run those of another client, \
              unless its `pool_mode` is `session`; use PgBouncer 1.21 or later with `max_prepared_statements` above 0"
         );
     }

@@ -65,7 +65,7 @@ async fn migrations_and_unnamed_statements_in_transactions_work_on_shared_connec
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pooler_that_does_not_track_prepared_statements_causes_a_warning_and_keeps_none() {
-    const WARNING: &str = "does not track prepared statements";
+    const WARNING: &str = "does not track the statements that clients prepare";
     let Some(server) = Server::start() else { return };
     let direct =
         log_of(async { drop(Database::open(server.url("postgres").as_str()).await.unwrap()) })
