@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use umbel_shapes::shape::{Shape, Type};
+use umbel_shapes::shape::{Shape, Type, word};
 
 /// A unique index, as far as the quoted texts of its definition show it.
 pub(super) struct Index {
     pub(super) name: String,
-    /// The quoted texts, and the parts of each path such as `$.address.city` or `{address,city}`.
+    /// The quoted texts, and the parts of each path such as `$.address.city` or `{address,city}`. They are escaped as
+    /// the names in a shape are.
     words: BTreeSet<String>,
 }
 
@@ -15,11 +16,11 @@ impl Index {
     pub(super) fn new(name: String, definition: &str) -> Self {
         let texts = definition.split('\'').skip(1).step_by(2);
         let words = texts.flat_map(|it| it.split(['$', '.', '{', '}', ',', '"', '[']).chain([it]));
-        Self { name, words: words.map(str::to_owned).collect() }
+        Self { name, words: words.map(word).collect() }
     }
 
     pub(super) fn is_of_kind(&self, kind: &str) -> bool {
-        self.words.contains(kind)
+        self.words.contains(&word(kind))
     }
 
     /// Returns whether this index would miss values of a field of `new`, unlike with `old`.

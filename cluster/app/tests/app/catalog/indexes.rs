@@ -184,6 +184,48 @@ async fn a_nested_field_with_the_name_of_an_indexed_one_can_get_an_alias() {
     assert_eq!(checked.warnings, [""; 0]);
 }
 
+macro_rules! customer {
+    ($module:ident $(, #[$alias:meta])?) => {
+        mod $module {
+            #[derive(Default, super::Serialize, super::Deserialize)]
+            struct Contact {
+                $(#[$alias])?
+                mail: String,
+            }
+
+            #[derive(Default, super::Serialize, super::Deserialize)]
+            pub(super) struct Customer {
+                #[serde(rename = "contact info")]
+                contact: Contact,
+            }
+
+            #[umbel::actor(durable)]
+            impl Customer {
+                pub fn set(&mut self, address: String) {
+                    self.contact.mail = address;
+                }
+            }
+        }
+    };
+}
+
+customer!(nested);
+customer!(nested_with_alias, #[serde(alias = "email")]);
+
+#[tokio::test]
+async fn a_new_alias_of_a_nested_indexed_field_is_refused() {
+    const NESTED: &[Migration] = &[Migration::new(
+        1,
+        "mail",
+        "CREATE UNIQUE INDEX contact_mail ON umbel_state ((state->'contact info'->>'mail')) WHERE kind = 'Customer'",
+    )];
+    let site = Site::new(None);
+    let program = || site.alone().migrations(NESTED);
+    run(program().durable::<nested::Customer>()).await;
+    let why = refusal(program().durable::<nested_with_alias::Customer>()).await;
+    assert!(why.contains("the unique index `contact_mail`"), "{why}");
+}
+
 #[tokio::test]
 async fn a_setting_accepts_a_change_without_a_new_build() {
     let site = Site::new(None);
