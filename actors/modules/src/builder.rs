@@ -400,6 +400,13 @@ pub fn migrations(plan: &Plan) -> Vec<(String, Vec<umbel_database::Migration>)> 
     modules.map(|(name, it)| (name.clone(), it.migrations().to_vec())).collect()
 }
 
+/// Returns the names of all registered modules that have migrations, also of those that run elsewhere.
+#[cfg(feature = "database")]
+#[must_use]
+pub fn names_with_migrations(plan: &Plan) -> &BTreeSet<String> {
+    &plan.parts.with_migrations
+}
+
 /// Starts the runtime of a plan without its servers. Calls `on_register` of each module, and loads none of them.
 ///
 /// # Errors

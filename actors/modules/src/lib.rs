@@ -150,9 +150,9 @@ mod view;
 pub mod __private {
     #[cfg(feature = "http")]
     pub use crate::builder::change_server;
-    #[cfg(feature = "database")]
-    pub use crate::builder::migrations;
     pub use crate::builder::register_only;
+    #[cfg(feature = "database")]
+    pub use crate::builder::{migrations, names_with_migrations};
     pub use crate::config::{AppSection, ClusterSection, Mode, ObserveSection};
     pub use crate::context::exact_config;
     pub use crate::options::SHUTDOWN_DELAY;

@@ -1,9 +1,11 @@
 //! The migrations of an application, without its start.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::BoxFuture;
 use umbel_database::__private::migrate_module;
 use umbel_database::{Database, Migration};
-use umbel_modules::__private::migrations;
+use umbel_modules::__private::{migrations, names_with_migrations};
 use umbel_modules::Runtime;
 
 use crate::builder::AppBuilder;
@@ -55,7 +57,7 @@ impl AppBuilder {
         })
     }
 
-    /// Returns the settings, and the modules with migrations in the order of their start.
+    /// Returns the settings, and the modules with migrations.
     fn into_migrations(mut self) -> Result<(Settings, Modules), AppError> {
         let settings = self.take_settings()?;
         let own = self.own;
@@ -67,12 +69,18 @@ impl AppBuilder {
         }
         let runtime = self.runtime.into_iter().fold(runtime, |it, change| change(it));
         let plan = runtime.build().map_err(AppError::start)?;
-        Ok((settings, migrations(&plan)))
+        let names = names_with_migrations(&plan).clone();
+        Ok((settings, Modules { to_run: migrations(&plan), names }))
     }
 }
 
-/// The names of modules, each with its migrations.
-type Modules = Vec<(String, Vec<Migration>)>;
+/// The modules that have migrations.
+struct Modules {
+    /// Those to migrate here, in the order of their start.
+    to_run: Vec<(String, Vec<Migration>)>,
+    /// The names of all, also of those that run elsewhere. None of them is the former name of another.
+    names: BTreeSet<String>,
+}
 
 async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
     // A migration may add an index to a table of the store.
@@ -86,9 +94,9 @@ async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
     if database.kind() == umbel_database::DatabaseKind::Postgres {
         crate::members::Members::migrate(database).await?;
     }
-    let program = modules.iter().map(|(name, _)| name.clone()).collect();
-    for (module, migrations) in modules {
-        migrate_module(database, &module, &migrations, &program).await.map_err(AppError::start)?;
+    let Modules { to_run, names } = modules;
+    for (module, migrations) in to_run {
+        migrate_module(database, &module, &migrations, &names).await.map_err(AppError::start)?;
     }
     Ok(())
 }

@@ -19,6 +19,7 @@ mod http_paths;
 mod kinds;
 mod late_work;
 mod layers;
+mod migrations;
 #[cfg(unix)]
 mod outsiders;
 mod owned;
