@@ -132,7 +132,7 @@ impl Database {
                             module,
                             former,
                             "the module's first migrations have run under another name, so they do not run again; \
-                             if you have dropped their tables, delete the rows of both names in `umbel_migrations`"
+                             if you have dropped their tables, delete the rows of its present and former names in `umbel_migrations`"
                         );
                         continue;
                     }
