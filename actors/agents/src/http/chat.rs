@@ -24,8 +24,7 @@ use self::attempts::Attempts;
 use self::format::Format;
 use self::request::Chat;
 use crate::Agents;
-use crate::handle::guest_prefix;
-use crate::handle::of_request;
+use crate::handle::{guest_prefix, of_request};
 
 /// Maximum size of a request. The largest attachments need 11 MiB in Base64.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
