@@ -255,9 +255,12 @@ impl RuntimeBuilder {
                 return Err(OrderError::Duplicate { module: name.clone() }.into());
             }
         }
+        // A module that only another program registers may have migrations too.
         #[cfg(feature = "database")]
         let with_migrations = (made.iter().filter(|(_, it, _)| !it.migrations().is_empty()))
-            .map(|(name, ..)| name.clone())
+            .map(|(name, ..)| name)
+            .chain(elsewhere.iter().filter(|it| !factories.contains_key(*it)))
+            .cloned()
             .collect();
         let runs = |name: &String| self.config.run.as_ref().is_none_or(|run| run.contains(name));
         made.retain(|(name, ..)| !elsewhere.contains(name) && runs(name));
@@ -400,7 +403,7 @@ pub fn migrations(plan: &Plan) -> Vec<(String, Vec<umbel_database::Migration>)> 
     modules.map(|(name, it)| (name.clone(), it.migrations().to_vec())).collect()
 }
 
-/// Returns the names of all registered modules that have migrations, also of those that run elsewhere.
+/// Returns the names of all modules that may have migrations, also of those that run elsewhere.
 #[cfg(feature = "database")]
 #[must_use]
 pub fn names_with_migrations(plan: &Plan) -> &BTreeSet<String> {

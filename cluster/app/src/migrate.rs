@@ -17,6 +17,7 @@ impl AppBuilder {
     ///
     /// It creates the tables of durable actors, agents' sessions and trails, and a cluster's members. Then it runs the migrations of the
     /// application and of each [`module`](Self::module), also of those that the setting `run` leaves to other nodes.
+    /// It leaves out a module that is declared to run `elsewhere`.
     ///
     /// Call it before `umbel durable copy`, which then fills your own tables too.
     ///

@@ -25,16 +25,21 @@ impl Module for Branch {
 
 #[tokio::test]
 async fn a_module_that_runs_elsewhere_is_not_taken_for_the_former_name_of_a_new_one() {
-    let folder = TempDir::new().unwrap();
-    let first = || {
-        fixture::app("shop", folder.path(), "app.mode = 'production'").module(|| Branch("north"))
-    };
-    let second = || first().module(|| Branch("south")).with_runtime(|it| it.elsewhere("north"));
-    first().migrate().await.unwrap();
-    second().migrate().await.unwrap();
+    for is_registered in [true, false] {
+        let folder = TempDir::new().unwrap();
+        let shop = || fixture::app("shop", folder.path(), "app.mode = 'production'");
+        let first = || shop().module(|| Branch("north"));
+        let second = || {
+            let program = if is_registered { first() } else { shop() };
+            program.module(|| Branch("south")).with_runtime(|it| it.elsewhere("north"))
+        };
+        first().migrate().await.unwrap();
+        second().migrate().await.unwrap();
 
-    let app = second().start().await.unwrap();
-    let tills = sqlx::query_scalar::<_, i64>("SELECT COUNT(*) FROM till");
-    assert_eq!(tills.fetch_one(app.database().pool()).await.unwrap(), 2);
-    stop(&app).await;
+        let app = second().start().await.unwrap();
+        let tills = sqlx::query_scalar::<_, i64>("SELECT COUNT(*) FROM till");
+        let tills = tills.fetch_one(app.database().pool()).await.unwrap();
+        assert_eq!(tills, 2, "registered: {is_registered}");
+        stop(&app).await;
+    }
 }
