@@ -77,7 +77,7 @@ impl AppBuilder {
 
 /// The modules that have migrations.
 struct Modules {
-    /// Those to migrate here, in the order of their start.
+    /// The modules to migrate here, in the order of their start.
     to_run: Vec<(String, Vec<Migration>)>,
     /// The names of all, also of those that run elsewhere. None of them is the former name of another.
     names: BTreeSet<String>,
