@@ -44,7 +44,6 @@ pub(crate) struct Fleet {
     #[cfg(feature = "app")]
     pub(crate) apps: BTreeSet<String>,
     /// True under `search`.
-    #[cfg_attr(not(feature = "app"), expect(dead_code, reason = "only an application differs"))]
     pub(crate) is_searched: bool,
     /// True if no thread outside the world can hold a lock.
     pub(crate) is_alone: bool,
