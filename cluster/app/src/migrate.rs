@@ -75,7 +75,7 @@ impl AppBuilder {
     }
 }
 
-/// The modules that have migrations.
+/// The modules that may have migrations.
 struct Modules {
     /// The modules to migrate here, in the order of their start.
     to_run: Vec<(String, Vec<Migration>)>,

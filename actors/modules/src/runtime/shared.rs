@@ -26,7 +26,7 @@ pub(super) struct Shared {
     pub(super) is_on_a_node: bool,
     /// All registered modules, loaded or not.
     pub(super) known: Mutex<BTreeMap<String, Factory>>,
-    /// The modules that have migrations, loaded or not.
+    /// The modules that may have migrations, loaded or not.
     #[cfg(feature = "database")]
     pub(super) with_migrations: Mutex<BTreeSet<String>>,
     /// The number of instances that each module has had. It keeps counting across unload and load.
