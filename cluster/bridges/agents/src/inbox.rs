@@ -29,8 +29,10 @@ pub(crate) struct Inbox {
 
 /// An [`Order`] and its result in JSON, because the codec of links cannot carry a schema or arguments.
 /// Both may be in envelopes.
+///
+/// A node whose sandboxes stop refuses it like a service: the caller gets an error, and the shutdown counts no loss.
 #[derive(Message, Serialize, Deserialize)]
-#[message(remote, name = "umbel.AgentMail")]
+#[message(remote, name = "umbel.AgentMail", __addressee = Service)]
 pub(crate) struct Mail(pub(crate) String, pub(crate) Reply<String>);
 
 /// A request to an agent. Nodes of earlier releases read it, so a variant never changes.

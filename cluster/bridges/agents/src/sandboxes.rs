@@ -67,3 +67,6 @@ pub(crate) fn others(node: &Node, name: &str) -> Vec<(String, Address<Mail>)> {
     let others = node.discover::<Mail>(name).into_iter().filter(|it| it.address.node().is_some());
     others.map(|it| (it.node.name.to_string(), it.address)).collect()
 }
+
+#[cfg(test)]
+mod tests;
