@@ -1,9 +1,10 @@
 //! Opening a database.
 
-use std::fs;
 use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{env, fs};
 
 use sqlx::any::AnyConnectOptions;
 use sqlx::{Any, AnyConnection, ConnectOptions, Connection, Executor, Row};
@@ -15,7 +16,7 @@ use crate::driver_error;
 use crate::options::DatabaseOptions;
 use crate::pool;
 use crate::session::Session;
-use crate::url::{Access, DatabaseKind, DatabaseUrl, Hosts, UrlError};
+use crate::url::{Access, DatabaseKind, DatabaseUrl, Hosts, UrlError, network_hosts};
 
 /// Error returned when a database cannot be opened. Its text never contains the password.
 #[derive(DebugAsDisplay, Error)]
@@ -120,6 +121,18 @@ pub(crate) async fn reach(options: &DatabaseOptions) -> Result<Reached, OpenErro
     if let (Some(path), Some(Access::Create)) = (url.path(), url.access()) {
         create(path)?;
     }
+    // Only the option `hostaddr` overrides this variable, and it cannot hold a host name.
+    if let Ok(address) = env::var("PGHOSTADDR")
+        && is_address(&address)
+        && !network_hosts(url).iter().all(|host| is_address(host))
+    {
+        tracing::warn!(
+            %url,
+            address,
+            "sqlx 0.9.1 and later connect to the address in PGHOSTADDR instead of the URL's host; \
+             unset that variable"
+        );
+    }
     for (option, path) in url.tls_files() {
         // The driver would report a missing file as an unreachable server, without the file's name.
         if let Err(why) = fs::File::open(&path) {
@@ -152,6 +165,10 @@ pub(crate) async fn reach(options: &DatabaseOptions) -> Result<Reached, OpenErro
         sleep(pause).await;
         pause = (pause * 2).min(longest);
     }
+}
+
+fn is_address(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok()
 }
 
 /// Returns the first host that can write. `last` is the previous primary, which is tried first, and whether

@@ -89,6 +89,11 @@ impl fmt::Display for DatabaseKind {
 /// If the URL has no password, it is taken from `PGPASSWORD`, then from the file that `PGPASSFILE`
 /// names, then from `~/.pgpass`.
 ///
+/// Leave `PGHOSTADDR` unset. Since 0.9.1, sqlx dials the address in that variable instead of the URL's
+/// host name, but the name still decides the default `sslmode`. So `localhost` could lead to another
+/// machine without verification. Opening a database by a host name logs a warning if the variable
+/// holds an IP address. Sockets and IP addresses in the URL are not affected.
+///
 /// # PgBouncer
 /// PgBouncer needs two settings:
 ///

@@ -37,7 +37,7 @@ fn parse_one(
     let mut options = Options::read(url.query_pairs())?;
     let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
     let some = |text: &str| (!text.is_empty()).then(|| decoded(text));
-    let host = options.last(&["host", "hostaddr"]);
+    let host = options.last("host");
     let host = host.or_else(|| some(url.host_str().unwrap_or_default())).ok_or(
         "it needs a host, as in postgres://localhost/shop, or the directory of a socket, as in \
          postgres:///shop?host=/run/postgresql",
@@ -48,14 +48,18 @@ fn parse_one(
         // The driver would include the brackets in the host name that it verifies.
         options.set("host", &host);
     }
+    if address.is_some() {
+        // Without this option, sqlx 0.9.1 would dial the address in `PGHOSTADDR`.
+        options.set("hostaddr", &host);
+    }
     let is_local = host.starts_with('/')
         || host.eq_ignore_ascii_case("localhost")
         || address.is_some_and(|address| address.is_loopback());
     options.resolve_tls(is_local, environment)?;
 
-    let user = options.last(&["user"]).or_else(|| some(url.username()));
-    let port = options.last(&["port"]).or_else(|| url.port().map(|port| port.to_string()));
-    let database = options.last(&["dbname"]);
+    let user = options.last("user").or_else(|| some(url.username()));
+    let port = options.last("port").or_else(|| url.port().map(|port| port.to_string()));
+    let database = options.last("dbname");
     let database = database.or_else(|| some(url.path().trim_start_matches('/')));
     let database = database.unwrap_or_default();
     let or_none = |text: Option<String>| text.unwrap_or_default();

@@ -166,6 +166,20 @@ fn the_driver_gets_an_ipv6_address_without_brackets() {
 }
 
 #[test]
+fn the_driver_gets_the_same_address_to_dial_and_to_verify() {
+    for (url, host) in [
+        ("postgres://ignored/shop?hostaddr=10.0.0.1", "10.0.0.1"),
+        ("postgres:///shop?hostaddr=10.0.0.1", "10.0.0.1"),
+        ("postgres://ignored/shop?hostaddr=::1", "::1"),
+    ] {
+        assert_eq!(given(url, &[], "hostaddr").as_deref(), Some(host), "{url}");
+        assert_eq!(given(url, &[], "host").as_deref(), Some(host), "{url}");
+    }
+    assert_eq!(given("postgres://10.0.0.1/shop", &[], "hostaddr").as_deref(), Some("10.0.0.1"));
+    assert_eq!(given("postgres:///shop?hostaddr=10.0.0.1&host=name", &[], "hostaddr"), None);
+}
+
+#[test]
 fn options_without_an_effect_are_accepted_and_not_passed_to_the_driver() {
     let url = "postgres://host/shop?connect_timeout=10&target_session_attrs=read-write&keepalives=1\
                &client_encoding=utf8&gssencmode=disable&statement-cache-capacity=0";
@@ -193,7 +207,9 @@ fn the_network_hosts_of_a_url_are_those_that_the_driver_dials() {
         ("postgres://shop@db.example.org:6432/shop", &["db.example.org"][..]),
         ("postgres://[fd00::1]/shop", &["fd00::1"]),
         ("postgres://ignored/shop?hostaddr=10.0.0.1", &["10.0.0.1"]),
+        ("postgres:///shop?host=ignored&hostaddr=10.0.0.1", &["10.0.0.1"]),
         ("postgres://one:5432,two:5433/shop", &["one", "two"]),
+        ("postgres:///shop?hostaddr=10.0.0.1,10.0.0.2", &["10.0.0.1", "10.0.0.2"]),
         ("postgres:///shop?host=/run/postgresql", &[]),
         ("postgres://%2Frun%2Fpostgresql/shop", &[]),
         ("sqlite:shop.db", &[]),

@@ -3,13 +3,11 @@
 
 use std::time::Duration;
 
-use tracing::instrument::WithSubscriber;
-use tracing::subscriber::NoSubscriber;
-use tracing::{Dispatch, Level};
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{Database, DatabaseOptions, Migration};
 use umbel_testkit::postgres::{IGNORED, PgBouncer, Server};
 
+use crate::support::log_of;
 use crate::support::routes::open;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,16 +82,6 @@ async fn a_pooler_that_does_not_track_prepared_statements_causes_a_warning_and_k
     let minor: u32 =
         String::from_utf8(version).unwrap().split('.').nth(1).unwrap().parse().unwrap();
     assert_eq!(log.contains(WARNING), minor < 24, "{log}");
-}
-
-/// Returns all that `work` logs, at any level.
-async fn log_of(work: impl Future<Output = ()>) -> String {
-    // With a single subscriber, the thread of another test could disable an event for all threads.
-    let _second = Dispatch::new(NoSubscriber::new());
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let log = tracing_subscriber::fmt().with_max_level(Level::TRACE);
-    work.with_subscriber(log.with_writer(file.reopen().unwrap()).finish()).await;
-    std::fs::read_to_string(file).unwrap()
 }
 
 #[tokio::test]

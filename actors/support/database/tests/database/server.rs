@@ -12,6 +12,8 @@ use umbel_database::{
 use umbel_testkit::postgres::{PASSWORD, Server};
 use url::Url;
 
+use crate::support::log_of;
+
 fn options(url: &Url) -> DatabaseOptions {
     let mut options = DatabaseOptions::new(url.as_str().parse().unwrap());
     options.acquire_within = Duration::from_secs(2);
@@ -203,6 +205,21 @@ async fn a_missing_certificate_file_is_reported_at_once() {
     assert!(why.to_string().contains("sslrootcert=/nowhere/ca.pem"), "{why}");
 }
 
+#[tokio::test]
+async fn an_address_in_the_environment_causes_a_warning_if_the_url_has_a_host_name() {
+    if std::env::var_os("PGHOSTADDR").is_none_or(|it| it != "127.0.0.1") {
+        let child = umbel_testkit::this_test().env("PGHOSTADDR", "127.0.0.1").output().unwrap();
+        let report = String::from_utf8_lossy(&child.stdout);
+        return assert!(report.contains("test result: ok. 1 passed;"), "{report}");
+    }
+    for (host, warns) in [("localhost", true), ("127.0.0.1", false), ("%2Fnowhere", false)] {
+        // The missing file ends the attempt before it dials.
+        let url = format!("postgres://{host}/shop?sslmode=require&sslrootcert=/nowhere/ca.pem");
+        let log = log_of(async { drop(refused(&url).await) }).await;
+        assert_eq!(log.contains("PGHOSTADDR"), warns, "{host}: {log}");
+    }
+}
+
 /// Returns an authority's certificate, and a certificate for `localhost` issued by it with its key,
 /// all in PEM.
 fn certificates() -> (String, String, String) {
@@ -253,6 +270,13 @@ async fn tls_certificates_and_passwords_are_verified() {
     assert!(unknown.to_string().contains("sslrootcert=FILE"), "{unknown}");
     let elsewhere = refused(&with(&server.url_by_tcp("127.0.0.1"), &verified)).await;
     assert!(matches!(&elsewhere, OpenError::Untrusted { .. }), "{elsewhere:?}");
+
+    // The last of `host` and `hostaddr` is both dialled and verified.
+    let verified_url = with(&url, &verified).parse().unwrap();
+    let address = refused(&with(&verified_url, &[("hostaddr", "127.0.0.1")])).await;
+    assert!(matches!(&address, OpenError::Untrusted { .. }), "{address:?}");
+    let name = with(&verified_url, &[("hostaddr", "127.0.0.2"), ("host", "localhost")]);
+    Database::open(&name).await.unwrap().close().await.unwrap();
 
     // As in libpq, `require` verifies the authority if one is given, but never the host name.
     let by_address = server.url_by_tcp("127.0.0.1");

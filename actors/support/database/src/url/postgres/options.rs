@@ -74,6 +74,8 @@ impl Options {
                 _ if value.is_empty() => {}
                 key => {
                     check(key, &value)?;
+                    // sqlx 0.9.0 treats `hostaddr` as `host`; 0.9.1 dials it, but verifies `host`.
+                    let key = if key == "hostaddr" { "host" } else { key };
                     options.pairs.push((key.to_owned(), value.into_owned()));
                 }
             }
@@ -81,9 +83,9 @@ impl Options {
         Ok(options)
     }
 
-    /// Returns the value of the last option that has one of these names.
-    pub(super) fn last(&self, keys: &[&str]) -> Option<String> {
-        let found = self.pairs.iter().rfind(|(key, _)| keys.contains(&&**key));
+    /// Returns the value of the last option with this name.
+    pub(super) fn last(&self, key: &str) -> Option<String> {
+        let found = self.pairs.iter().rfind(|(it, _)| it == key);
         found.map(|(_, value)| value.clone())
     }
 
@@ -103,8 +105,8 @@ impl Options {
         environment: impl Fn(&str) -> Option<String>,
     ) -> Result<(), String> {
         let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
-        let authorities = self.last(&["sslrootcert"]).or_else(|| variable("PGSSLROOTCERT"));
-        let requested = match (self.last(&["sslmode"]), variable("PGSSLMODE")) {
+        let authorities = self.last("sslrootcert").or_else(|| variable("PGSSLROOTCERT"));
+        let requested = match (self.last("sslmode"), variable("PGSSLMODE")) {
             (None, Some(mode)) => {
                 check("sslmode", &mode).map_err(|why| format!("in PGSSLMODE, {why}"))?;
                 Some(mode)

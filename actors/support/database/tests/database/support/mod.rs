@@ -7,6 +7,9 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use tempfile::TempDir;
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
+use tracing::{Dispatch, Level};
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
 use umbel_database::{Database, DatabaseOptions};
 use umbel_testkit::postgres::Server;
@@ -78,6 +81,16 @@ impl Fixture {
         database.pool().execute(AssertSqlSafe(sql.to_owned())).await.unwrap();
         database.close().await.unwrap();
     }
+}
+
+/// Returns all that `work` logs, at any level.
+pub(crate) async fn log_of(work: impl Future<Output = ()>) -> String {
+    // With a single subscriber, the thread of another test could disable an event for all threads.
+    let _second = Dispatch::new(NoSubscriber::new());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let log = tracing_subscriber::fmt().with_max_level(Level::TRACE);
+    work.with_subscriber(log.with_writer(file.reopen().unwrap()).finish()).await;
+    std::fs::read_to_string(file).unwrap()
 }
 
 /// This test program in a separate process that only runs the test `processes::child`.
