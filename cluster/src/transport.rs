@@ -188,7 +188,6 @@ impl Incoming {
     ///
     /// # Errors
     /// Returns the same errors as [`Transport::dial`], except `Unreachable`.
-    #[must_use]
     pub fn handshake(self) -> BoxFuture<'static, Result<Connection, TransportError>> {
         self.handshake
     }

@@ -128,7 +128,6 @@ impl ChaosArgs {
     ///
     /// Call it on a thread that lives as long as the process: the kernel kills the nodes when that
     /// thread ends.
-    #[must_use]
     pub fn run(self) -> ExitCode {
         if self.owned && usize::from(self.nodes) < VOTERS.len() {
             let _ =

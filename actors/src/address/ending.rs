@@ -51,7 +51,6 @@ impl<M: Message> Address<M> {
 
     /// Returns a future that waits until the address leads to another holder or instance than now.
     #[doc(hidden)]
-    #[must_use]
     pub fn until_moved(&self) -> BoxFuture<'static, ()> {
         until_moved(self.destination())
     }

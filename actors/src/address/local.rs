@@ -32,7 +32,7 @@ impl<M: Message> WeakAddress<M> {
             return (!self.0.is_gone()).then(|| self.0.clone());
         };
         let one_more = |count: usize| (count > 0 && !slot.head.is_gone()).then(|| count + 1);
-        addresses.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        addresses.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
         Some(Address { target: Target::Local(LocalActor { slot: slot.clone(), is_counted: true }) })
     }
 }

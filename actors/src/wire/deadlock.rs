@@ -117,7 +117,6 @@ pub fn receive(system: &System, peer: &str, mut waits: Vec<Wait>) {
 
 /// Completes if a tell without a deadline closes a cycle by waiting for room in the queue of an entity.
 /// `entity` is the number under which that [runs](crate::wire::owned::FencingScope::run), on whichever node.
-#[must_use]
 pub fn at_entity(entity: u64, name: &(dyn fmt::Display + Sync)) -> BoxFuture<'_, ()> {
     Box::pin(at(Receiver::Entity(entity), name))
 }

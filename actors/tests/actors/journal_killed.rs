@@ -47,7 +47,7 @@ async fn child() {
     let storage = DirStorage::open(directory).await.unwrap();
     let (mut journal, found) = open(&storage).await;
     let mut output = std::io::stdout();
-    for number in found.len() as u64.. {
+    for number in found.len() as u64..=u64::MAX {
         let mut record = number.to_le_bytes().to_vec();
         record.resize(8 + (number as usize * 131) % 3000, 7);
         journal.append(&record).await.unwrap();

@@ -61,7 +61,7 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
         tokio::select! {
             biased;
             Some((address, has_answered)) = running.next() => {
-                let answered_at = Some(Instant::now()).filter(|_| has_answered);
+                let answered_at = bool::then(has_answered, Instant::now);
                 reads.insert(address, Reads { is_running: false, answered_at });
             }
             Some((judged, defects)) = verdicts.recv() => {

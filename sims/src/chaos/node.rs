@@ -97,7 +97,6 @@ enum NodeError {
 
 impl NodeArgs {
     /// Runs a node until it is told to leave, or until the process of the run has ended.
-    #[must_use]
     pub fn run(self) -> ExitCode {
         // The run keeps the last lines of each node.
         if std::env::var_os("RUST_LOG").is_some() {

@@ -93,14 +93,14 @@ impl fmt::Display for Payload {
 
 /// Distinguishes one content from another: the multiplication of FxHash over words of eight bytes.
 fn digest(bytes: &[u8]) -> u64 {
-    let mut words = bytes.chunks_exact(8);
+    let (words, rest) = bytes.as_chunks();
     let mix =
         |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
     let mut hash = mix(0, bytes.len() as u64);
-    for word in &mut words {
-        hash = mix(hash, u64::from_le_bytes(word.try_into().expect("eight bytes")));
+    for word in words {
+        hash = mix(hash, u64::from_le_bytes(*word));
     }
-    words.remainder().iter().fold(hash, |hash, byte| mix(hash, u64::from(*byte)))
+    rest.iter().fold(hash, |hash, byte| mix(hash, u64::from(*byte)))
 }
 
 /// A connection, from the request to connect until both ends are dropped.

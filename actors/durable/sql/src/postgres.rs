@@ -234,7 +234,7 @@ impl Postgres {
         let begun = Instant::now();
         let mut checks =
             self.locked_at.lock().get(commit.kind).is_some_and(|it| begun < *it + CHECK_FOR);
-        let _ = self.serial_commits.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
+        let _ = self.serial_commits.try_update(Relaxed, Relaxed, |it| it.checked_sub(1));
         let mut has_waited = false;
         let mut has_conflicted = false;
         let why = loop {

@@ -22,7 +22,7 @@ pub(crate) fn steps(chapter: usize) -> Vec<Step> {
     let page = std::fs::read_to_string(page.expect("the chapter has a page").path()).unwrap();
 
     let mut steps = Vec::new();
-    for pair in page.split("```").collect::<Vec<_>>().chunks_exact(2) {
+    for pair in page.split("```").collect::<Vec<_>>().as_chunks::<2>().0 {
         let (language, text) = pair[1].split_once('\n').unwrap();
         let file = || {
             let named = pair[0].trim_end().strip_suffix("`:").and_then(|it| it.rsplit_once('`'));

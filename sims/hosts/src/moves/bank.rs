@@ -152,7 +152,7 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
 /// Calls accounts of the lower half, which ask those of the upper half. So no asks form a cycle.
 async fn call_accounts(accounts: Accounts, open: Arc<RwLock<()>>, id: (u32, u16), transfers: bool) {
     const HALF: u32 = ACCOUNTS / 2;
-    for round in 0_u64.. {
+    for round in 0..=u64::MAX {
         let random = BuildHasherDefault::<DefaultHasher>::new().hash_one((id, round));
         let (key, payee) = (random as u32 % ACCOUNTS, HALF + (random >> 32) as u32 % HALF);
         sleep(PAUSE).await;

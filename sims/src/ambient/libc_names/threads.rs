@@ -104,6 +104,7 @@ replace! {
     }
 
     /// It would end all tests, and with status 0 they would pass. It does not return.
+    #[expect(suspicious_runtime_symbol_definitions, reason = "a result that is never returned does not change the call")]
     fn exit(status: c_int) -> c_int {
         let why = "FAIL: a simulated program has called `process::exit`: keep that in `main`, outside the world";
         let _ = writeln!(io::stderr(), "{why}");

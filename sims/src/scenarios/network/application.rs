@@ -89,7 +89,7 @@ impl Application {
 
     async fn ask(&self, peer: usize) {
         let (own, name) = (self.host.number(), format!("echo-{peer}"));
-        for round in 0_u64.. {
+        for round in 0..=u64::MAX {
             sleep(PAUSE).await;
             let Some(echo) = self.node.discover::<Ping>(name.as_str()).pop() else { continue };
             let bytes = match round {

@@ -59,7 +59,7 @@ async fn write(database: &Database) {
     let last = sqlx::query_scalar::<_, i64>("SELECT COALESCE(MAX(number), 0) FROM pair");
     let last = last.fetch_one(database.pool()).await.unwrap();
     let insert = "INSERT INTO pair (number, half) VALUES ($1, $2)";
-    for number in last + 1.. {
+    for number in last + 1..=i64::MAX {
         let mut transaction = database.begin().await.unwrap();
         for half in [1_i64, 2] {
             let insert = sqlx::query(insert).bind(number).bind(half);

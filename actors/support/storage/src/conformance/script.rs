@@ -35,8 +35,8 @@ impl Model {
 /// Panics if a result differs.
 pub async fn follow(storage: Arc<dyn Storage>, script: &[u8]) {
     let mut model = Model::default();
-    for (at, step) in script.chunks_exact(4).enumerate() {
-        let done = follow_step(&*storage, &mut model, [step[0], step[1], step[2], step[3]]).await;
+    for (at, step) in script.as_chunks::<4>().0.iter().enumerate() {
+        let done = follow_step(&*storage, &mut model, *step).await;
         done.unwrap_or_else(|why| panic!("step {at}, {step:?}: {why}"));
         assert_eq!(contents(&*storage).await, model.files, "after step {at}, {step:?}");
     }

@@ -90,7 +90,7 @@ pub(super) fn pre_vote(
 }
 
 /// Makes one attempt to become the leader.
-async fn campaign(raft: &Raft<Group>, peers: &Peers) -> Result<(), Fatal<u64>> {
+async fn campaign(raft: &Raft<Group>, peers: &Peers) -> Result<(), Box<Fatal<u64>>> {
     let election_timeout = peers.election_timeout();
     // Only once for each attempt, so that a rival that cannot win does not prevent all elections.
     if let Stance::Supporting(since) = peers.stance() {
@@ -114,8 +114,8 @@ async fn campaign(raft: &Raft<Group>, peers: &Peers) -> Result<(), Fatal<u64>> {
 }
 
 /// Returns when openraft has completed the writes that it has begun.
-async fn written(raft: &Raft<Group>) -> Result<(), Fatal<u64>> {
-    raft.with_raft_state(|_| ()).await
+async fn written(raft: &Raft<Group>) -> Result<(), Box<Fatal<u64>>> {
+    Ok(raft.with_raft_state(|_| ()).await?)
 }
 
 /// Returns whether this voter neither leads nor hears a leader.

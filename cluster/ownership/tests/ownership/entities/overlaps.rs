@@ -128,7 +128,7 @@ async fn nodes_that_leave_while_a_shard_moves_lose_no_tell_that_they_have_accept
         let wallets = sender.owned.find_entities::<Wallet>("wallets").await.unwrap().unwrap();
         let mut accepted = Vec::new();
         let send = async {
-            for number in 0.. {
+            for number in 0..=u64::MAX {
                 accepted.extend(wallets.try_tell(key, Order::Add(number, 0)).map(|()| number));
                 sleep(SECOND / 50).await;
             }

@@ -27,8 +27,7 @@ impl Transport for Narrow {
     }
 
     fn dial(&self, at: &str) -> Dialling {
-        let hangs =
-            self.1.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
+        let hangs = self.1.try_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
         if hangs.is_ok() { Box::pin(pending()) } else { self.0.dial(at) }
     }
 
