@@ -1,5 +1,6 @@
 //! Anthropic's Messages API.
 
+use rig_core::catalog::ModelFacts;
 use rig_core::message::{AssistantContent, AssistantMessage};
 use rig_core::providers::anthropic::wire::{self, AnthropicConfig, ToolInputStreaming};
 use serde::Deserialize;
@@ -60,6 +61,7 @@ impl Api for Messages {
             strict_tools: false,
             // Otherwise the server is silent while the model writes a long argument.
             tool_input_streaming: ToolInputStreaming::Eager,
+            facts: ModelFacts::default(),
         }
     }
 

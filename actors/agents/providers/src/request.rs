@@ -1,10 +1,12 @@
 //! A conversation in rig's form.
 
+use std::sync::Arc;
+
 use rig_core::completion::{CompletionRequest, ToolDefinition};
 use rig_core::message::{
-    self, AssistantContent, AssistantMessage, Audio, CallId, Document, DocumentMediaType,
-    DocumentSourceKind, Image, MediaType, MimeType, ToolFunction, ToolName, ToolResultContent,
-    UserContent, Video,
+    self, AssistantContent, AssistantMessage, Audio, AudioMediaType, CallId, DocumentContent,
+    DocumentMediaType, DocumentSourceKind, Image, ImageMediaType, MimeType, ToolFunction, ToolName,
+    ToolResultContent, UserContent, Video, VideoMediaType,
 };
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -47,8 +49,8 @@ pub(crate) fn request(
         });
     }
     let mut request = CompletionRequest::new("");
-    request.chat_history = history;
-    request.tools = conversation.tools.iter().map(tool).collect();
+    request.chat_history = history.into_iter().map(Arc::new).collect();
+    request.tools = conversation.tools.iter().map(tool).map(Arc::new).collect();
     request.temperature = conversation.temperature();
     request.tool_choice = match conversation.tool_choice() {
         _ if conversation.tools.is_empty() => None,
@@ -72,11 +74,7 @@ fn name(name: &str) -> ToolName {
 fn tool(tool: &Function) -> ToolDefinition {
     // Gemini and Bedrock demand a description.
     let description = if tool.description.is_empty() { &tool.name } else { &tool.description };
-    ToolDefinition {
-        name: name(&tool.name),
-        description: description.clone(),
-        parameters: tool.schema.clone(),
-    }
+    ToolDefinition::new(name(&tool.name), description, tool.schema.clone())
 }
 
 fn user(content: &Content) -> Vec<UserContent> {
@@ -104,24 +102,22 @@ fn results(all: &[Outcome], calls: &[ToolCall]) -> Vec<UserContent> {
 fn file(file: &Attachment) -> UserContent {
     let data = DocumentSourceKind::Base64(file.base64().into());
     let essence = file.media_type().split(';').next().unwrap_or_default().trim();
-    match MediaType::from_mime_type(&essence.replace("audio/mpeg", "audio/mp3")) {
-        Some(MediaType::Image(it)) => {
-            UserContent::Image(Image { data, media_type: Some(it), ..Image::default() })
-        }
-        Some(MediaType::Document(it @ DocumentMediaType::PDF)) => {
-            UserContent::Document(Document { data, media_type: Some(it), ..Document::default() })
-        }
-        Some(MediaType::Audio(it)) => UserContent::Audio(Audio { data, media_type: Some(it) }),
-        Some(MediaType::Video(it)) => {
-            UserContent::Video(Video { data, media_type: Some(it), ..Video::default() })
-        }
+    let known = essence.replace("audio/mpeg", "audio/mp3");
+    if let media_type @ Some(_) = ImageMediaType::from_mime_type(&known) {
+        UserContent::Image(Image { data, media_type, ..Image::default() })
+    } else if let media_type @ Some(DocumentMediaType::PDF) = MimeType::from_mime_type(&known) {
+        let data = data.into();
+        UserContent::Document(DocumentContent { data, media_type, ..DocumentContent::default() })
+    } else if let media_type @ Some(_) = AudioMediaType::from_mime_type(&known) {
+        UserContent::Audio(Audio { data, media_type })
+    } else if let media_type @ Some(_) = VideoMediaType::from_mime_type(&known) {
+        UserContent::Video(Video { data, media_type, ..Video::default() })
+    } else {
         // An error would also end each later turn whose history has this file.
-        _ => {
-            tracing::warn!(target: "umbel::agent", media_type = essence, "the model cannot read an attachment");
-            UserContent::text(format!(
-                "[A file of the type {essence} was left out: you cannot read it.]"
-            ))
-        }
+        tracing::warn!(target: "umbel::agent", media_type = essence, "the model cannot read an attachment");
+        UserContent::text(format!(
+            "[A file of the type {essence} was left out: you cannot read it.]"
+        ))
     }
 }
 

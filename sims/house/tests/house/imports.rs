@@ -90,7 +90,7 @@ impl Manifests {
             let version = dependency.get("version").or(Some(dependency)).and_then(Value::as_str);
             // A program links one SQLite, so a caret would exclude most of the versions that sqlx accepts.
             let version =
-                version.filter(|it| (&**name, *it) != ("libsqlite3-sys", ">=0.30.1, <0.38"));
+                version.filter(|it| (&**name, *it) != ("libsqlite3-sys", ">=0.30.1, <0.41"));
             if version.is_some_and(|version| version.contains(['=', '~', '<', '*'])) {
                 violations.push(format!(
                     "[workspace.dependencies] {name} excludes versions that a program may need: \
@@ -112,7 +112,8 @@ fn check_member(member: &Member, manifest: &Table, violations: &mut Vec<String>)
             violations.push(format!("{folder}: {key} is not the workspace's"));
         }
     }
-    if !inherits(manifest.get("lints")) {
+    // A package cannot inherit the lints and allow a further one. This one has no code.
+    if !inherits(manifest.get("lints")) && member.name != FEATURES {
         violations.push(format!("{folder}: lints are not the workspace's"));
     }
     let targets = table(manifest, "target");
@@ -142,7 +143,9 @@ fn check_dependency(
     let needs_version = folder == "sims" && name == FRONT_DOOR;
     // These are mostly dependencies of dependencies.
     let only_adds_features = member.name == FEATURES;
-    if !inherits(Some(dependency)) && !needs_version && !only_adds_features {
+    // The limit that ractor_cluster needs must not reach the programs without it.
+    let has_own_limit = folder == "cluster/ractor" && name == "ractor";
+    if !inherits(Some(dependency)) && !needs_version && !only_adds_features && !has_own_limit {
         violations.push(format!("{folder}: {name} is not the workspace's: say `workspace = true`"));
     }
     let allowed = if name == TESTKIT {

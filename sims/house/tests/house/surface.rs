@@ -56,7 +56,7 @@ fn implemented(
 ) -> Option<String> {
     let resolve = |path| modules.resolve(module, &segments(path)).into_iter().next();
     let is_internal = |it: String| modules.0.contains_key(crate_of(&it)) && !exported.contains(&it);
-    let of_trait = block.trait_.as_ref().and_then(|(_, path, _)| resolve(path));
+    let of_trait = block.trait_.as_ref().and_then(|(path, _)| resolve(path));
     let is_hidden = has(&block.attrs, "doc", "hidden") || of_trait.is_some_and(is_internal);
     match &*block.self_ty {
         Type::Path(it) if !is_hidden => resolve(&it.path),

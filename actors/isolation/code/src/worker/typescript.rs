@@ -5,7 +5,7 @@ use std::path::Path;
 use oxc_allocator::Allocator;
 use oxc_codegen::{Codegen, CodegenOptions};
 use oxc_diagnostics::Diagnostics;
-use oxc_parser::Parser;
+use oxc_parser::{ParseOptions, Parser};
 use oxc_semantic::SemanticBuilder;
 use oxc_span::SourceType;
 use oxc_transformer::{TransformOptions, Transformer};
@@ -17,7 +17,8 @@ use crate::SyntaxError;
 /// Returns the code as JavaScript. Plain JavaScript stays as it is, so that its lines do.
 pub(super) fn translate(job: &Job) -> Result<Source, SyntaxError> {
     let (allocator, code) = (Allocator::default(), job.code.as_str());
-    let parse = |kind| Parser::new(&allocator, code, kind).parse();
+    let options = ParseOptions { build_module_record: true, ..ParseOptions::default() };
+    let parse = |kind| Parser::new(&allocator, code, kind).with_options(options).parse();
     if !job.is_typescript {
         let plain = parse(SourceType::unambiguous());
         if !plain.diagnostics.has_errors() {
@@ -30,7 +31,7 @@ pub(super) fn translate(job: &Job) -> Result<Source, SyntaxError> {
             )?;
             return Ok(Source {
                 text: code.into(),
-                is_module: plain.module_record.has_module_syntax,
+                is_module: plain.module_record.is_some_and(|it| it.has_module_syntax),
                 origins: Origins::default(),
             });
         }

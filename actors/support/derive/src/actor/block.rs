@@ -105,14 +105,14 @@ impl Block {
         let generics = mistakes.keep(spelling::generics(&item.generics, Some(&actor)))?;
         let (form, subject) = match &item.trait_ {
             None => (Form::Inherent, *actor),
-            Some((_, path, _)) if path.segments.last().is_some_and(|it| it.ident == "Actor") => {
+            Some((path, _)) if path.segments.last().is_some_and(|it| it.ident == "Actor") => {
                 mistakes.add(
                     path,
                     "`#[umbel::actor]` implements `Actor`: write it above a plain `impl`",
                 );
                 return None;
             }
-            Some((_, path, _)) => {
+            Some((path, _)) => {
                 let subject = parse_quote!(<dyn #path as ::umbel::methods::Declares>::Interface);
                 (Form::Implementation { actor, hooks: Vec::new() }, subject)
             }

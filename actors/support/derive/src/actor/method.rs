@@ -63,7 +63,7 @@ impl Method {
         marks: Marks,
         subject: Option<&Type>,
     ) -> syn::Result<Self> {
-        if let Some(keyword) = &signature.unsafety {
+        if let syn::Safety::Unsafe(keyword) = &signature.safety {
             return Err(Error::new_spanned(keyword, "a message cannot be `unsafe`: remove `pub`"));
         }
         if !signature.generics.params.is_empty() {

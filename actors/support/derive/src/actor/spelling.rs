@@ -3,7 +3,7 @@
 use proc_macro2::{Group, Spacing, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};
 use syn::visit::Visit;
-use syn::{GenericArgument, Generics, PathArguments, PathSegment, Signature, Type};
+use syn::{GenericArgument, Generics, PathArguments, PathSegment, ReceiverKind, Signature, Type};
 
 use super::spans::at;
 
@@ -63,7 +63,11 @@ pub(super) fn is_result(of: &Type) -> bool {
 
 /// Returns whether a method borrows `self` mutably, or `None` if it does not borrow it.
 pub(super) fn self_is_mutable(signature: &Signature) -> Option<bool> {
-    reference(&signature.receiver()?.ty).map(|it| it.mutability.is_some())
+    match &signature.receiver()?.kind {
+        ReceiverKind::Reference(_, _, mutability) => Some(mutability.is_some()),
+        ReceiverKind::Typed(_, of) => reference(of).map(|it| it.mutability.is_some()),
+        _ => None,
+    }
 }
 
 /// Returns a type as a reference, if it is one.
@@ -139,7 +143,7 @@ impl<'t> Visit<'t> for Finder<'_> {
     }
 
     // The parameters of a function may borrow.
-    fn visit_type_bare_fn(&mut self, _: &'t syn::TypeBareFn) {}
+    fn visit_type_fn_ptr(&mut self, _: &'t syn::TypeFnPtr) {}
 
     fn visit_parenthesized_generic_arguments(&mut self, _: &'t syn::ParenthesizedGenericArguments) {
     }

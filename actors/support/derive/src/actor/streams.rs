@@ -76,7 +76,7 @@ pub(super) fn constrain(signature: &mut Signature) -> bool {
         stream.bounds.push(parse_quote_spanned!(span=> 'static));
     }
     if let Some(FnArg::Receiver(receiver)) = signature.inputs.first_mut()
-        && let Some((and, lifetime @ None)) = &mut receiver.reference
+        && let syn::ReceiverKind::Reference(and, lifetime @ None, _) = &mut receiver.kind
     {
         // The compiler prints this name if the stream borrows `self`.
         let span = Span::call_site().located_at(and.span);

@@ -220,8 +220,12 @@ impl Visit<'_> for Search {
     fn visit_expr_match(&mut self, it: &syn::ExprMatch) {
         self.visit_expr(&it.expr);
         for arm in &it.arms {
+            let pattern = match &arm.pat {
+                Pat::Guard(guarded) => &guarded.pat,
+                pattern => pattern,
+            };
             self.scoped(|this| {
-                this.pattern(&arm.pat, &it.expr);
+                this.pattern(pattern, &it.expr);
                 this.visit_arm(arm);
             });
         }
