@@ -61,7 +61,7 @@ impl Api for Messages {
             strict_tools: false,
             // Otherwise the server is silent while the model writes a long argument.
             tool_input_streaming: ToolInputStreaming::Eager,
-            facts: ModelFacts::default(),
+            facts: facts(&conversation.model),
         }
     }
 
@@ -84,6 +84,19 @@ impl Api for Messages {
             parameters.remove("thinking");
         }
     }
+}
+
+/// Returns what rig knows of a model, also under a gateway's name such as `anthropic/claude-opus-5.5` or
+/// `us.anthropic.claude-opus-5-5-v1:0`. rig itself finds only Anthropic's names.
+fn facts(model: &str) -> ModelFacts {
+    let name = model.rsplit_once("anthropic.").map_or(model, |(_, name)| name);
+    let name = name.trim_start_matches("anthropic/");
+    let name = name.split_once("-v1:").map_or(name, |(name, _)| name).replace('.', "-");
+    let Some(mut spec) = ModelFacts::default().for_model("anthropic", &name).cloned() else {
+        return ModelFacts::default();
+    };
+    spec.id = model.into();
+    ModelFacts::new(spec)
 }
 
 /// Returns true if the first answer of the open turn goes back without thinking. `budget_tokens` demands such a block.

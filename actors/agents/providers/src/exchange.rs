@@ -25,7 +25,8 @@ pub(crate) async fn exchange<A: Api>(
     (request.max_tokens, request.additional_params) = (Some(limit), Some(parameters.into()));
     let path = A::path(conversation);
     let relay = Relay { endpoint: endpoint.clone(), path, removed, progress: progress.clone() };
-    let stream = Model::new(A::wire(conversation), relay).stream(request);
+    // The endpoint has the user's limits on time. rig's own would end each silence after five minutes.
+    let stream = Model::new(A::wire(conversation), relay).with_idle_timeout(None).stream(request);
     let mut stream = stream.map_err(|why| ModelError::NotSent(why.to_string()))?;
     let (mut bytes, mut calls) = (0, 0);
     while let Some(item) = stream.next().await {

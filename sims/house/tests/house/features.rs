@@ -1,4 +1,4 @@
-//! The usual commands of cargo give each library the same features, so that they share its build.
+//! The features of libraries: the usual commands of cargo share them, and programs get those that the manual lists.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -40,4 +40,34 @@ fn each_usual_command_gives_the_libraries_the_features_of_the_workspace() {
         format!("{name} is built twice: give it {wanted:?} in sims/features/Cargo.toml")
     });
     none(&violations.collect::<Vec<_>>());
+}
+
+/// The tests have all features anyway, so no other would notice that a library has stopped asking for one.
+#[test]
+fn each_feature_that_the_manual_lists_reaches_a_program() {
+    let page = std::fs::read_to_string(root().join("docs/reference/dependencies.md")).unwrap();
+    let rows = page.lines().skip_while(|it| !it.starts_with("| Umbel's feature |")).skip(2);
+    let rows = Vec::from_iter(rows.take_while(|it| it.starts_with('|')));
+    assert!(!rows.is_empty(), "the table is missing");
+    let mut violations = Vec::new();
+    for row in rows {
+        let cells = Vec::from_iter(row.split('|').map(str::trim));
+        let (packages, ours): (Vec<_>, Vec<_>) =
+            quoted(cells[1]).partition(|it| it.starts_with("umbel-"));
+        let package = packages.first().unwrap_or(&"umbel");
+        let ours = ours.first().unwrap_or(&"");
+        let all = libraries(&["--edges=no-dev", "--package", package, "--features", ours]);
+        let library = cells[2].split(' ').next();
+        let copies = all.iter().filter(|(name, _)| name.split(' ').next() == library);
+        let found = Vec::from_iter(copies.flat_map(|(_, features)| features.split(',')));
+        for lost in quoted(cells[3]).filter(|it| !found.contains(it)) {
+            violations.push(format!("{} no longer gives {} `{lost}`", cells[1], cells[2]));
+        }
+    }
+    none(&violations);
+}
+
+/// Returns the names that stand between backticks.
+fn quoted(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
 }

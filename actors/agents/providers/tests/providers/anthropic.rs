@@ -1,11 +1,13 @@
 //! The rules of Anthropic's Messages API, and the tests of its own settings.
 
+use std::sync::Arc;
+
 use axum::http::HeaderMap;
 use serde_json::{Value, json};
-use umbel_agents::{Answer, ChatMessage, ModelRequest, ToolChoice};
+use umbel_agents::{Answer, ChatMessage, ModelRequest, Tool, ToolChoice};
 
 use crate::mock::*;
-use crate::suite::{add_step, ask, with_tools};
+use crate::suite::{add_step, ask, hi, with_tools};
 
 pub(crate) struct Anthropic;
 
@@ -235,6 +237,36 @@ async fn thinking_with_a_budget_stays_as_the_turn_began_and_returns_with_the_nex
         add_step(&mut request, answer);
         assert!(thinks(&request).await && mock.seen().is_signed);
     }
+}
+
+#[tokio::test]
+async fn a_model_drops_thinking_that_no_longer_fits_also_under_the_name_of_a_gateway() {
+    let mock = Mock::<Anthropic>::start().await;
+    let cases = [
+        ("claude-opus-5-5", true),
+        ("anthropic/claude-opus-5.5", true),
+        ("us.anthropic.claude-opus-5-5-v1:0", true),
+        ("anthropic/claude-haiku-4.5", false),
+        ("qwen3.5", false),
+    ];
+    for (model, drops) in cases {
+        let client =
+            mock.client().model(model).parameter("thinking", json!({ "type": "adaptive" }));
+        ask(&client, &with_tools(&["a"])).await.unwrap();
+        let body = mock.seen().body;
+        assert_eq!(body["model"], model);
+        assert_eq!(body["thinking"].to_string().contains("drop_block"), drops, "{body:#}");
+    }
+}
+
+#[tokio::test]
+async fn alternatives_at_the_root_of_a_schema_are_sent_inside_two_negations() {
+    let mock = Mock::<Anthropic>::start().await;
+    let alternatives = json!([{ "required": ["name"] }, { "required": ["number"] }]);
+    let tool = Tool::new("find", "", json!({ "type": "object", "anyOf": alternatives }));
+    ask(&mock.client(), &ModelRequest { tools: vec![Arc::new(tool)], ..hi() }).await.unwrap();
+    let schema = &mock.seen().tools[0].1;
+    assert_eq!((schema.get("anyOf"), &schema["not"]["not"]["anyOf"]), (None, &alternatives));
 }
 
 #[tokio::test]
