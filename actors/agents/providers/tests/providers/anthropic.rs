@@ -263,7 +263,8 @@ async fn a_model_drops_thinking_that_no_longer_fits_also_under_the_name_of_a_gat
 async fn alternatives_at_the_root_of_a_schema_are_sent_inside_two_negations() {
     let mock = Mock::<Anthropic>::start().await;
     let alternatives = json!([{ "required": ["name"] }, { "required": ["number"] }]);
-    let tool = Tool::new("find", "", json!({ "type": "object", "anyOf": alternatives }));
+    let tool =
+        Tool::new("find", "", json!({ "type": "object", "properties": {}, "anyOf": alternatives }));
     ask(&mock.client(), &ModelRequest { tools: vec![Arc::new(tool)], ..hi() }).await.unwrap();
     let schema = &mock.seen().tools[0].1;
     assert_eq!((schema.get("anyOf"), &schema["not"]["not"]["anyOf"]), (None, &alternatives));
