@@ -14,11 +14,11 @@ use tokio::process::Command;
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns the path of an example's executable. `cargo test` puts it into
-/// `target/<profile>/examples`, next to the directory of this test's own executable.
+/// `target/<profile>/examples`.
 fn program(example: &str) -> PathBuf {
     let test = std::env::current_exe().expect("the test's own path is known");
-    let deps = test.parent().expect("the test is in target/<profile>/deps");
-    let directory = deps.parent().expect("deps is in target/<profile>").join("examples");
+    let profile = test.ancestors().nth(5);
+    let directory = profile.expect("the test is in build/<package>/<hash>/out").join("examples");
     let program = directory.join(example).with_extension(std::env::consts::EXE_EXTENSION);
     assert!(program.exists(), "{program:?} is not built: run `cargo test` without `--test`");
     program

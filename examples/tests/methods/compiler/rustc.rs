@@ -25,7 +25,7 @@ pub(super) struct Rustc {
 /// One build of a crate.
 struct Unit {
     name: String,
-    /// Cargo's description of it, in a directory whose name ends with the hash of the build.
+    /// Cargo's description of it, in `<hash of the build>/fingerprint`.
     fingerprint: PathBuf,
 }
 
@@ -86,7 +86,7 @@ impl Rustc {
         // The compiler quotes the lines of Umbel only if it finds them by their relative paths.
         command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
         command.args([file, "--crate-type=lib", "--emit=metadata", "--edition", self.edition]);
-        command.arg(format!("-Ldependency={}", deps().display()));
+        command.args(builds().map(|it| format!("-Ldependency={}", it.join("out").display())));
         command.arg("-L").arg(self.output.path()).arg("--out-dir").arg(self.output.path());
         command
     }
@@ -94,27 +94,22 @@ impl Rustc {
 
 impl Unit {
     fn of_this_test() -> Self {
-        let program = std::env::current_exe().unwrap();
-        let (name, hash) = program.file_stem().unwrap().to_str().unwrap().rsplit_once('-').unwrap();
-        let directory = fingerprints().join(format!("{}-{hash}", env!("CARGO_PKG_NAME")));
-        Self {
-            name: name.into(),
-            fingerprint: directory.join(format!("test-integration-test-{name}.json")),
-        }
+        let name = env!("CARGO_CRATE_NAME");
+        let fingerprint =
+            own_build().join(format!("fingerprint/test-integration-test-{name}.json"));
+        Self { name: name.into(), fingerprint }
     }
 
     /// Returns the builds of some dependencies. The description has the fingerprint of each.
     fn dependencies(&self, names: &[&str]) -> Vec<Self> {
         let text =
-            fs::read(&self.fingerprint).expect("Cargo describes each build in `.fingerprint`");
+            fs::read(&self.fingerprint).expect("Cargo describes each build in `fingerprint`");
         let description: Value = serde_json::from_slice(&text).unwrap();
         let find = |name: &&str| {
             let entry = description["deps"].as_array().unwrap().iter().find(|it| it[1] == *name);
             let wanted = format!("{:016x}", entry.unwrap()[3].as_u64().unwrap().swap_bytes());
-            let mut builds = fs::read_dir(fingerprints())
-                .unwrap()
-                .map(|it| it.unwrap().path().join(format!("lib-{name}")));
-            let build = builds.find(|file| fs::read_to_string(file).is_ok_and(|it| it == wanted));
+            let mut files = builds().map(|it| it.join(format!("fingerprint/lib-{name}")));
+            let build = files.find(|file| fs::read_to_string(file).is_ok_and(|it| it == wanted));
             let build =
                 build.unwrap_or_else(|| panic!("`{name}` was built again: run `cargo test` again"));
             Self { name: (*name).into(), fingerprint: build.with_extension("json") }
@@ -124,10 +119,10 @@ impl Unit {
 
     /// Returns the path of the metadata, or that of a crate with macros.
     fn library(&self) -> PathBuf {
-        let directory = self.fingerprint.parent().unwrap().to_str().unwrap();
-        let stem = format!("{}-{}", self.name, directory.rsplit_once('-').unwrap().1);
-        let macros = deps().join(format!("{DLL_PREFIX}{stem}{DLL_SUFFIX}"));
-        if macros.exists() { macros } else { deps().join(format!("lib{stem}.rmeta")) }
+        let build = self.fingerprint.ancestors().nth(2).unwrap();
+        let stem = format!("{}-{}", self.name, build.file_name().unwrap().display());
+        let macros = build.join(format!("out/{DLL_PREFIX}{stem}{DLL_SUFFIX}"));
+        if macros.exists() { macros } else { build.join(format!("out/lib{stem}.rmeta")) }
     }
 }
 
@@ -135,11 +130,13 @@ fn external(name: &str, library: &Path) -> String {
     format!("--extern={name}={}", library.display())
 }
 
-/// Returns the directory of this test program and of all libraries.
-fn deps() -> PathBuf {
-    std::env::current_exe().unwrap().parent().unwrap().to_owned()
+/// Returns the directory of this test's build. The program is in `build/<package>/<hash>/out`.
+fn own_build() -> PathBuf {
+    std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned()
 }
 
-fn fingerprints() -> PathBuf {
-    deps().with_file_name(".fingerprint")
+/// Returns the directory of each build of each package.
+fn builds() -> impl Iterator<Item = PathBuf> {
+    let list = |it: PathBuf| fs::read_dir(it).into_iter().flatten().map(|it| it.unwrap().path());
+    list(own_build().ancestors().nth(2).unwrap().to_owned()).flat_map(list)
 }
