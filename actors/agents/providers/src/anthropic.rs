@@ -87,7 +87,7 @@ impl Api for Messages {
 }
 
 /// Returns what rig knows of a model, also under a gateway's name such as `anthropic/claude-opus-5.5` or
-/// `us.anthropic.claude-opus-5-5-v1:0`. rig itself finds only Anthropic's names.
+/// `us.anthropic.claude-opus-5-5-v1:0`. rig itself finds neither.
 fn facts(model: &str) -> ModelFacts {
     let name = model.rsplit_once("anthropic.").map_or(model, |(_, name)| name);
     let name = name.trim_start_matches("anthropic/");

@@ -52,16 +52,17 @@ fn each_feature_that_the_manual_lists_reaches_a_program() {
     let mut violations = Vec::new();
     for row in rows {
         let cells = Vec::from_iter(row.split('|').map(str::trim));
-        let (packages, ours): (Vec<_>, Vec<_>) =
-            quoted(cells[1]).partition(|it| it.starts_with("umbel-"));
-        let package = packages.first().unwrap_or(&"umbel");
-        let ours = ours.first().unwrap_or(&"");
-        let all = libraries(&["--edges=no-dev", "--package", package, "--features", ours]);
         let library = cells[2].split(' ').next();
-        let copies = all.iter().filter(|(name, _)| name.split(' ').next() == library);
-        let found = Vec::from_iter(copies.flat_map(|(_, features)| features.split(',')));
-        for lost in quoted(cells[3]).filter(|it| !found.contains(it)) {
-            violations.push(format!("{} no longer gives {} `{lost}`", cells[1], cells[2]));
+        for choice in cells[1].split(", ") {
+            let (packages, ours): (Vec<_>, Vec<_>) =
+                quoted(choice).partition(|it| it.starts_with("umbel-"));
+            let (package, ours) = (packages.first().unwrap_or(&"umbel"), ours.join(","));
+            let all = libraries(&["--edges=no-dev", "--package", package, "--features", &ours]);
+            let copies = all.iter().filter(|(name, _)| name.split(' ').next() == library);
+            let found = Vec::from_iter(copies.flat_map(|(_, features)| features.split(',')));
+            for lost in quoted(cells[3]).filter(|it| !found.contains(it)) {
+                violations.push(format!("{choice} no longer gives {} `{lost}`", cells[2]));
+            }
         }
     }
     none(&violations);
