@@ -95,7 +95,7 @@ pub(crate) async fn by_client_credentials(
         let metadata = found.metadata;
         // The MCP server names the issuer, and must not get the secret by naming itself.
         check_issuer(&metadata, &issuer).map_err(|why| format!("the server {why}"))?;
-        // Nor by copying the issuer's name into a document of its own.
+        // Nor by copying the issuer's name into a document of its own, which rmcp 3.12 accepts.
         if Url::parse(&metadata.token_endpoint)?.origin() != Url::parse(&issuer)?.origin()
             && metadata_of(&issuer).await?.token_endpoint != metadata.token_endpoint
         {
