@@ -294,8 +294,10 @@ async fn a_server_that_copies_the_name_of_the_issuer_gets_no_secret() {
     let origin = http::serve(routes.with_state(server.clone())).await;
     let (mcp, _) = connect(&place, [at(&origin).client_credentials(shop(&issuer))]).await;
     assert_eq!(server.grants.load(SeqCst), 0);
-    // The reason comes from rmcp 3.18, or from Umbel with an rmcp that accepts the copy.
-    has(mcp.problems().concat(), "the token was not renewed");
+    // rmcp 3.18 refuses the copy itself. `.ci/release` also runs this test with 3.12, where Umbel must.
+    let reasons = ["none published usable metadata", "a token endpoint that the issuer does not"];
+    let problems = mcp.problems().concat();
+    assert!(reasons.iter().any(|it| problems.contains(it)), "{problems}");
 }
 
 #[tokio::test]
