@@ -1,4 +1,4 @@
-//! A data directory that all test servers copy, because `initdb` takes eight times as long as a copy.
+//! A data directory that all servers of a test program copy, because `initdb` takes eight times as long as a copy.
 //!
 //! The copies have the same system identifier, as servers that were restored from one backup do.
 
