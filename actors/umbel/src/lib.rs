@@ -224,6 +224,13 @@
 #[cfg(test)]
 extern crate self as umbel;
 
+// These crates are empty until a second feature is on. A manifest cannot make a dependency need two
+// features, so cargo would report them as unused.
+#[cfg(feature = "ownership")]
+use umbel_cluster_durable as _;
+#[cfg(feature = "cluster")]
+use {umbel_cluster_modules as _, umbel_cluster_services as _};
+
 #[doc(hidden)]
 pub mod __private;
 // rustdoc links to the last page of an item, so this module stands before those that show a part of it.
