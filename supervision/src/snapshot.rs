@@ -58,6 +58,10 @@ pub enum ChildState {
     Down,
     /// The `pre_start` of the child is running. A supervisor is also in this state while it waits
     /// for the children of a killed earlier incarnation to end.
+    ///
+    /// A start that has to wait runs beside the supervisor. So the child may answer its first
+    /// messages just before it leaves this state. [`SupervisorRef::events`](crate::SupervisorRef::events)
+    /// reports when it has left it.
     Starting,
     /// The child is running.
     Running,
