@@ -56,12 +56,13 @@ pub struct ChildSnapshot {
 pub enum ChildState {
     /// The child is declared, but it is not running, and the supervisor is not about to start it.
     Down,
-    /// The `pre_start` of the child is running. A supervisor is also in this state while it waits
-    /// for the children of a killed earlier incarnation to end.
+    /// The child is starting, or waits until its last incarnation and all its descendants have
+    /// ended.
     ///
-    /// A start that has to wait runs beside the supervisor. So the child may answer its first
-    /// messages just before it leaves this state. [`SupervisorRef::events`](crate::SupervisorRef::events)
-    /// reports when it has left it.
+    /// A child can answer its first messages just before the supervisor records its start. Until
+    /// then, a snapshot shows this state and does not count the restart. To wait for that record,
+    /// read [`Started`](crate::EventKind::Started) or [`Restarted`](crate::EventKind::Restarted)
+    /// from [`SupervisorRef::events`](crate::SupervisorRef::events).
     Starting,
     /// The child is running.
     Running,
