@@ -11,7 +11,7 @@ use std::time::Duration;
 use libc::pthread_t;
 use umbel_actors::tracing::dispatcher::{self, Dispatch};
 
-use super::{Caller, Entered, Kernel, TICK, set_caller};
+use super::{Caller, Entered, Kernel, TICK, set_caller, unsimulated};
 use crate::ambient;
 use crate::assertions::with_panics;
 use crate::context::Handover;
@@ -220,8 +220,10 @@ impl Thread {
         matches!(self.state().0, State::Ended)
     }
 
+    /// Locks the state. The thread also takes this lock on its way to a wait, while the world runs. So the kernel
+    /// must not answer a wait for it.
     fn state(&self) -> MutexGuard<'_, (State, Handover)> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        unsimulated(|| self.state.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -252,3 +254,6 @@ impl Drop for Exit {
 fn now() -> Duration {
     ambient::read_monotonic_clock().unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests;
