@@ -22,7 +22,7 @@ use umbel_cluster::Node;
 
 pub(crate) use self::clock::MachineClock;
 use self::executor::Executor;
-use self::process::{Leaving, Process, Started};
+use self::process::{DroppedProcess, Leaving, Process, Started};
 use crate::ambient::{Runtimes, set_now, set_wall};
 use crate::chance::Chance;
 use crate::disk::{DISK_BYTES, Disk, FailedSync, Syncs};
@@ -63,8 +63,8 @@ pub(crate) struct Machine {
     process: Option<Process>,
     /// The killed processes whose destructors must not run yet.
     dead: Vec<Process>,
-    /// The kernels of dropped processes, whose threads end after the run.
-    kernels: Vec<Arc<Kernel>>,
+    /// The processes whose threads end after the run.
+    dropped: Vec<DroppedProcess>,
 }
 
 impl Machine {
@@ -89,7 +89,7 @@ impl Machine {
             drifts_until: None,
             process: None,
             dead: Vec::new(),
-            kernels: Vec::new(),
+            dropped: Vec::new(),
         }
     }
 
@@ -209,7 +209,7 @@ impl Machine {
             return self.kill_without_destructors(with_power);
         }
         let process = self.stop(with_power);
-        self.kernels.extend(process.and_then(Process::destroy));
+        self.dropped.extend(process.and_then(Process::destroy));
     }
 
     /// Ends the process as a return from `main` does, which drops its tasks. One that has ignored SIGTERM is killed.
@@ -218,7 +218,7 @@ impl Machine {
             return self.kill_without_destructors(false);
         }
         let process = self.stop(false);
-        self.kernels.extend(process.and_then(Process::destroy));
+        self.dropped.extend(process.and_then(Process::destroy));
     }
 
     /// Kills the process, but leaves its destructors to [`Machine::destroy`].
@@ -230,10 +230,10 @@ impl Machine {
         self.dead.extend(process);
     }
 
-    /// Drops all processes, at the end of a run. Returns their kernels.
-    pub(crate) fn destroy(&mut self) -> Vec<Arc<Kernel>> {
+    /// Drops all processes, at the end of a run. Returns those that may have threads.
+    pub(crate) fn destroy(&mut self) -> Vec<DroppedProcess> {
         self.kill(true);
-        self.dead.drain(..).filter_map(Process::destroy).chain(self.kernels.drain(..)).collect()
+        self.dead.drain(..).filter_map(Process::destroy).chain(self.dropped.drain(..)).collect()
     }
 
     fn stop(&mut self, with_power: bool) -> Option<Process> {

@@ -253,9 +253,9 @@ impl<'a> Run<'a> {
         self.note_use_of_store(&mut seen);
         self.forget_spared_faults();
         // A process whose machine ends reports nothing more.
-        let kernels: Vec<_> = self.machines.iter_mut().flat_map(Machine::destroy).collect();
+        let processes: Vec<_> = self.machines.iter_mut().flat_map(Machine::destroy).collect();
         self.shared.drop_oracles();
-        if kernels.iter().map(|it| it.end_threads()).sum::<usize>() > 0 {
+        if processes.into_iter().map(|it| it.end_threads()).sum::<usize>() > 0 {
             let why = "a thread did not end with its process: it stays blocked, also for later seeds if a static has it";
             seen.refused.get_or_insert(why.into());
         }

@@ -55,11 +55,18 @@ impl Executor {
         });
         read_monotonic_clock().unwrap_or_default().saturating_sub(began)
     }
+
+    /// Drops the tasks, and does not wait for threads. Returns the result of [`hold_clock`].
+    pub(super) fn shut_down(self) -> Option<Sender<()>> {
+        self.runtime.shutdown_background();
+        self.kernel.map(|(_, hold)| hold)
+    }
 }
 
 /// Keeps the clock of a paused runtime from advancing by itself, until the result is dropped.
 ///
-/// tokio does so while a blocking task runs. The thread of this one is no part of the world.
+/// tokio does so while a blocking task runs. The thread of this one is no part of the world. Once released, it
+/// runs any blocking task that is still queued.
 fn hold_clock(runtime: &Runtime) -> Sender<()> {
     let ((hold, held), (begin, begun)) = (channel(), channel());
     real(|| {

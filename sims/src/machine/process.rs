@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -64,19 +65,30 @@ pub(super) enum Leaving {
     Done(Duration),
 }
 
+/// A process whose tasks were dropped, but which may still have threads.
+pub(crate) struct DroppedProcess {
+    kernel: Arc<Kernel>,
+    /// The holds on the clocks of its runtimes. They stay until its own threads have taken all queued work.
+    _holds: [Option<Sender<()>>; 2],
+}
+
+impl DroppedProcess {
+    /// Lets the threads end, after the run. Returns the number of those that did not.
+    pub(crate) fn end_threads(self) -> usize {
+        self.kernel.end_threads()
+    }
+}
+
 impl Process {
-    /// Drops the tasks. Returns the kernel if it may have threads.
-    pub(super) fn destroy(self) -> Option<Arc<Kernel>> {
+    /// Drops the tasks. Returns the rest of the process if it may have threads.
+    pub(super) fn destroy(self) -> Option<DroppedProcess> {
         let entered = self.kernel.as_ref().map(Kernel::enter);
         // Drop the node before the runtime, so that no task drops the last handle of the node.
         drop((self.node, self.application.runtime.enter()));
-        // Does not wait for threads that the process may have started.
-        self.application.runtime.shutdown_background();
-        if let Some(control) = self.control {
-            control.runtime.shutdown_background();
-        }
+        let holds = [self.application.shut_down(), self.control.and_then(Executor::shut_down)];
         drop(entered);
-        self.kernel.inspect(|it| it.stop()).filter(|it| it.has_had_threads())
+        let kernel = self.kernel.inspect(|it| it.stop()).filter(|it| it.has_had_threads())?;
+        Some(DroppedProcess { kernel, _holds: holds })
     }
 
     /// Returns the time for which the process has nothing to do, from a time of its machine on.

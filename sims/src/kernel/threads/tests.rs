@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Thread;
 use crate::check::Test;
 use crate::kernel::{Caller, unsimulated};
-use crate::{Faults, World};
+use crate::{Fault, Faults, Plan, World};
 
 /// A real time that is far longer than the spinning of a lock.
 const PREEMPTED_FOR: Duration = Duration::from_millis(50);
@@ -51,4 +51,31 @@ fn when_a_thread_is_preempted_with_its_state_locked_the_world_waits_for_it() {
         })
     };
     Test::default().run(&build).unwrap_or_else(|report| panic!("{report}"));
+}
+
+#[test]
+fn blocking_work_that_is_queued_at_a_kill_stays_in_the_world() {
+    const TASKS: usize = 150;
+    let (report, reports) = mpsc::channel();
+    let build = move |world: World| {
+        let report = report.clone();
+        let plan = Plan::new().at(2, Fault::Kill { node: 0, down_ms: 1 });
+        let world = world.seeds(2).plan(plan).lasts(Duration::from_millis(10));
+        world.system(move |host, _| {
+            // This is more work than the threads can begin before the kill.
+            let tasks = if host.life() == 1 { TASKS } else { 0 };
+            for report in std::iter::repeat_n(report.clone(), tasks) {
+                tokio::task::spawn_blocking(move || {
+                    report.send(Caller::with(|_| Some(())).is_some()).unwrap();
+                    Caller::with(|it| it.sleep(Duration::from_secs(1)));
+                });
+            }
+            async { Ok::<_, std::io::Error>(()) }
+        })
+    };
+    Test::default().run(&build).unwrap_or_else(|report| panic!("{report}"));
+    drop(build);
+    let are_simulated: Vec<_> = reports.iter().collect();
+    assert!(are_simulated.len() >= TASKS);
+    assert!(!are_simulated.contains(&false), "a task has run on a thread outside the world");
 }
