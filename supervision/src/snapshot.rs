@@ -61,8 +61,9 @@ pub enum ChildState {
     ///
     /// A child can answer its first messages just before the supervisor records its start. Until
     /// then, a snapshot shows this state and does not count the restart. To wait for that record,
+    /// call [`SupervisorRef::events`](crate::SupervisorRef::events) before the child starts. Then
     /// read [`Started`](crate::EventKind::Started) or [`Restarted`](crate::EventKind::Restarted)
-    /// from [`SupervisorRef::events`](crate::SupervisorRef::events).
+    /// from that stream.
     Starting,
     /// The child is running.
     Running,
