@@ -13,7 +13,8 @@ use crate::kernel::Kernel;
 
 /// A paused runtime. Times count from the start of its process, so the runtimes of one process agree.
 pub(super) struct Executor {
-    /// The kernel, and the result of [`hold_clock`]. That must be dropped before the runtime, which waits for it.
+    /// The kernel, and the result of [`hold_clock`]. This field comes first, because a plain drop of the runtime
+    /// waits for that hold.
     kernel: Option<(Arc<Kernel>, Sender<()>)>,
     pub(super) runtime: Runtime,
     origin: Instant,

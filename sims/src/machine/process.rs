@@ -68,7 +68,8 @@ pub(super) enum Leaving {
 /// A process whose tasks were dropped, but which may still have threads.
 pub(crate) struct DroppedProcess {
     kernel: Arc<Kernel>,
-    /// The holds on the clocks of its runtimes. They stay until its own threads have taken all queued work.
+    /// The holds on the clocks of its runtimes. They stay until [`Self::end_threads`] has returned, so that the
+    /// threads of the process take the queued work.
     _holds: [Option<Sender<()>>; 2],
 }
 

@@ -74,8 +74,7 @@ fn blocking_work_that_is_queued_at_a_kill_stays_in_the_world() {
         })
     };
     Test::default().run(&build).unwrap_or_else(|report| panic!("{report}"));
-    drop(build);
-    let are_simulated: Vec<_> = reports.iter().collect();
+    let are_simulated: Vec<_> = reports.try_iter().collect();
     assert!(are_simulated.len() >= TASKS);
     assert!(!are_simulated.contains(&false), "a task has run on a thread outside the world");
 }
