@@ -68,29 +68,6 @@ async fn a_registered_actor_is_found_from_another_node_through_restarts_and_relo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reload_is_refused_if_its_actor_fails_the_health_check() {
-    let folder = tempdir().unwrap();
-    let app = fixture::app("shop", folder.path(), "app.mode = 'production'").register(|module| {
-        let generation = module.generation();
-        let check = HealthCheck::custom(move || std::future::ready(generation != 2));
-        module.registered_actor_with(
-            "pilot",
-            move || Pilot { generation },
-            |_| Offer::new().check(check),
-        );
-        Ok(())
-    });
-    let app = app.start().await.unwrap();
-    let pilot = PilotRef::follow(app.node(), "pilot");
-    assert_eq!(pilot.generation().await, Ok(1));
-    has(app.runtime().reload("shop").await.unwrap_err(), "has not become healthy");
-    assert_eq!(pilot.generation().await, Ok(1));
-    app.runtime().reload("shop").await.unwrap();
-    until(async || pilot.generation().await == Ok(3)).await;
-    stop(&app).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_panics_of_an_actor_restart_its_module_only_under_a_limit_of_that_module() {
     for has_limit in [false, true] {
         let (folder, starts) = (tempdir().unwrap(), Arc::new(AtomicU32::new(0)));

@@ -8,3 +8,4 @@ mod kinds;
 mod machine;
 #[expect(dead_code, reason = "the README's program has a `main`")]
 mod readme;
+mod registered;
