@@ -1,3 +1,4 @@
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -57,13 +58,15 @@ fn when_a_thread_is_preempted_with_its_state_locked_the_world_waits_for_it() {
 fn blocking_work_that_is_queued_at_a_kill_stays_in_the_world() {
     const TASKS: usize = 150;
     let (report, reports) = mpsc::channel();
-    let build = move |world: World| {
-        let report = report.clone();
+    let spawned = Arc::new(AtomicUsize::new(0));
+    let build = |world: World| {
+        let (report, spawned) = (report.clone(), spawned.clone());
         let plan = Plan::new().at(2, Fault::Kill { node: 0, down_ms: 1 });
         let world = world.seeds(2).plan(plan).lasts(Duration::from_millis(10));
         world.system(move |host, _| {
             // This is more work than the threads can begin before the kill.
             let tasks = if host.life() == 1 { TASKS } else { 0 };
+            spawned.fetch_add(tasks, SeqCst);
             for report in std::iter::repeat_n(report.clone(), tasks) {
                 tokio::task::spawn_blocking(move || {
                     report.send(Caller::with(|_| Some(())).is_some()).unwrap();
@@ -76,5 +79,6 @@ fn blocking_work_that_is_queued_at_a_kill_stays_in_the_world() {
     Test::default().run(&build).unwrap_or_else(|report| panic!("{report}"));
     let are_simulated: Vec<_> = reports.try_iter().collect();
     assert!(are_simulated.len() >= TASKS);
+    assert_eq!(are_simulated.len(), spawned.load(SeqCst), "a queued task has not run");
     assert!(!are_simulated.contains(&false), "a task has run on a thread outside the world");
 }
