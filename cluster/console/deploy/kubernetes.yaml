@@ -64,7 +64,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: node
-          image: umbel:0.1.2
+          image: umbel:0.2.0
           args: [node, --json, --config, /etc/umbel/node.toml]
           env:
             - name: POD_NAME
