@@ -13,11 +13,17 @@
 //! # Ok::<(), serde_json::Error>(())
 //! ```
 //!
-//! This is a separate crate with few dependencies, because the crates for HTTP and for databases
-//! both need secrets and have nothing else in common.
+//! [`Pem`] reads the files of keys and certificates, under the same rule.
+//!
+//! This is a separate crate with few dependencies, because the crates for HTTP, for databases and
+//! for clusters all need secrets and have nothing else in common.
 
+mod pem;
 mod secret;
+mod text;
 mod value;
 
+pub use pem::{Pem, PemError};
 pub use secret::{SECRET, Secret};
+pub use text::decode_text;
 pub use value::without_value;
