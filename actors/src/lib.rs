@@ -121,6 +121,7 @@ pub mod __private {
     pub use crate::lifecycle::origin::Origin;
     pub use crate::runtime::clock::{FAR_OFF, after};
     pub use crate::runtime::erased::Erased;
+    pub use crate::runtime::foreign_text::clean_within;
     pub use crate::runtime::log_throttle::LogThrottle;
     pub use crate::runtime::time_slice::TimeSlice;
     pub use crate::system::next_ending_signal;
@@ -153,6 +154,10 @@ pub mod __private {
             parse_position,
         };
         pub use crate::live::progress::Reporter;
+    }
+    #[cfg(feature = "log")]
+    pub mod log {
+        pub use crate::runtime::log::{CleanFields, CleanVisitor, clean, clean_panics, layer};
     }
     pub mod guess {
         pub use crate::methods::guess::{class_of, is, is_unanswered};

@@ -1,19 +1,18 @@
 //! The log and the traces of a process.
 
+use std::convert::identity;
 use std::env;
-use std::io::{IsTerminal, stderr};
 
-use tracing::Metadata;
-use tracing::level_filters::LevelFilter;
-use tracing_subscriber::filter::{FilterExt, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::{EnvFilter, Layer, Registry};
+use tracing_subscriber::{EnvFilter, Registry};
+use umbel_actors::__private::log;
 
 use crate::closing::Closing;
 use crate::error::AppError;
 use crate::settings::{Place, Settings};
 
-/// Installs the log, and the export of traces if that is configured. A subscriber of the program stays in force.
+/// Installs the log, and the export of traces if that is configured. A subscriber and a panic hook of the
+/// program stay in force.
 #[cfg_attr(
     not(feature = "telemetry"),
     expect(unused_variables, reason = "only traces are flushed")
@@ -25,12 +24,8 @@ pub(crate) fn install(settings: &Settings, closing: &Closing) -> Result<(), AppE
     let wanted = env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
     let quiet = "openraft=off,rmcp=warn,sqlx::postgres::notice=warn";
     let levels = EnvFilter::new(format!("info,{quiet},{wanted}"));
-    // ractor's span of an actor is entered at each poll, and shows only an id that Umbel does not use.
-    let is_wanted = |it: &Metadata<'_>| !(it.is_span() && it.target().starts_with("ractor::"));
-    let filter = filter_fn(is_wanted).with_max_level_hint(LevelFilter::TRACE).and(levels);
-    let log =
-        tracing_subscriber::fmt::layer().with_ansi(stderr().is_terminal()).with_writer(stderr);
-    let subscriber = Registry::default().with(log.log_internal_errors(false).with_filter(filter));
+    let subscriber = Registry::default().with(log::layer(levels));
+    log::clean_panics(identity);
     #[cfg(feature = "telemetry")]
     if has_collector(settings) {
         let telemetry =

@@ -1,5 +1,6 @@
 //! Logging to standard error.
 
+use std::convert::identity;
 use std::env;
 use std::fmt;
 use std::io;
@@ -8,6 +9,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use umbel_actors::__private::log::{CleanFields, clean_panics};
 
 use self::json::Lines;
 pub(crate) use self::json::error_line;
@@ -72,6 +74,7 @@ pub(crate) fn start_as(
     };
     // This fails if there already is a subscriber. That one stays in use.
     let _ = tracing_subscriber::fmt()
+        .fmt_fields(CleanFields)
         .with_env_filter(filter)
         .with_writer(io::stderr)
         .with_ansi(console::colors_enabled_stderr())
@@ -84,6 +87,10 @@ pub(crate) fn start_as(
             LogFormat::Json => Lines::Json { node },
         })
         .try_init();
+    clean_panics(match format {
+        LogFormat::Text => identity,
+        LogFormat::Json => |report| error_line(&report).to_string(),
+    });
     Ok(())
 }
 

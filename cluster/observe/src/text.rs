@@ -1,5 +1,7 @@
 //! The wording of numbers, lists and foreign text. All tools use it, so they agree.
 
+pub use umbel_actors::__private::clean_within;
+
 /// Maximum size of a name or a failure's text in an answer, without the mark for a cut.
 pub const TEXT_BYTES_MAX: usize = 255;
 
@@ -7,27 +9,6 @@ pub const TEXT_BYTES_MAX: usize = 255;
 #[must_use]
 pub fn clean(text: &str) -> String {
     clean_within(text, TEXT_BYTES_MAX)
-}
-
-/// Replaces control characters, and those that reorder text, by their escapes. Ends the text with
-/// `…` after about `bytes_max` bytes.
-#[must_use]
-pub fn clean_within(text: &str, bytes_max: usize) -> String {
-    let mut line = String::with_capacity(text.len().min(bytes_max));
-    for character in text.chars() {
-        if line.len() >= bytes_max {
-            line.push('…');
-            break;
-        }
-        match character {
-            '\0'..='\x1f'
-            | '\x7f'..='\u{9f}'
-            | '\u{2028}'..='\u{202e}'
-            | '\u{2066}'..='\u{2069}' => line.extend(character.escape_default()),
-            _ => line.push(character),
-        }
-    }
-    line
 }
 
 /// Returns a name as one word of a shell's command, safe to paste.

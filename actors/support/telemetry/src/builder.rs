@@ -1,7 +1,7 @@
 //! The builder of [`Telemetry`].
 
+use std::convert::identity;
 use std::fmt;
-use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use opentelemetry::KeyValue;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::resource::TelemetryResourceDetector;
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
-use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
-use tracing_subscriber::filter::{FilterExt, Targets, filter_fn};
+use tracing_subscriber::Registry;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::{Layer, Registry};
+use umbel_actors::__private::log;
 
 use crate::endpoint::Endpoint;
 use crate::environment::{Environment, Sampling};
@@ -172,22 +172,17 @@ impl TelemetryBuilder {
     /// [Starts](Self::start) telemetry and installs the global `tracing` subscriber of the process.
     /// The subscriber exports spans, and writes log entries to standard error, filtered by
     /// `RUST_LOG` (default: level info and above), as [`log_filter`] reads it. The entries do not
-    /// show ractor's span of their actor.
+    /// show ractor's span of their actor. Their values, and the texts of panics, are escaped and cut.
     ///
     /// # Errors
     /// Returns a [`TelemetryError`], also if the process already has a global subscriber.
     pub fn init(self) -> Result<Telemetry, TelemetryError> {
         let telemetry = self.start()?;
-        // ractor's span of an actor is entered at each poll, and shows only an id that Umbel does not use.
-        let is_wanted = |it: &Metadata<'_>| !(it.is_span() && it.target().starts_with("ractor::"));
-        let is_wanted = filter_fn(is_wanted).with_max_level_hint(LevelFilter::TRACE);
-        let log = tracing_subscriber::fmt::layer()
-            .with_ansi(std::io::stderr().is_terminal())
-            .with_writer(std::io::stderr)
-            .with_filter(is_wanted.and(log_filter(LevelFilter::INFO)));
+        let log = log::layer(log_filter(LevelFilter::INFO));
         let subscriber = Registry::default().with(telemetry.layer()).with(log);
         tracing::subscriber::set_global_default(subscriber)
             .map_err(|_| TelemetryError::Subscriber)?;
+        log::clean_panics(identity);
         telemetry.counter.log_warnings();
         Ok(telemetry)
     }

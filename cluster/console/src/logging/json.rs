@@ -8,6 +8,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::{Format, Full, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
+use umbel_actors::__private::log::clean;
 use umbel_actors::WallClock;
 use umbel_observe::schema::Time;
 
@@ -58,8 +59,8 @@ struct Fields(Value);
 impl Visit for Fields {
     fn record_str(&mut self, field: &Field, value: &str) {
         match field.name() {
-            "message" => self.0["message"] = value.into(),
-            name => self.0["fields"][name] = value.into(),
+            "message" => self.0["message"] = clean(value).into(),
+            name => self.0["fields"][name] = clean(value).into(),
         }
     }
 

@@ -127,7 +127,7 @@ pub(super) const TABLE: &[Member] = &[
         folder: "actors/support/secret",
         ours: &[],
         ours_in_tests: &[],
-        others: Some(&["serde", "subtle"]),
+        others: Some(&["rustls-pki-types", "serde", "subtle"]),
     },
     Member {
         name: "umbel-shapes",
@@ -203,7 +203,7 @@ pub(super) const TABLE: &[Member] = &[
     Member {
         name: "umbel-telemetry",
         folder: "actors/support/telemetry",
-        ours: &["umbel-actors", "umbel-derive"],
+        ours: &["umbel-actors", "umbel-derive", "umbel-secret"],
         ours_in_tests: &[],
         others: None,
     },
@@ -238,6 +238,7 @@ pub(super) const TABLE: &[Member] = &[
             "umbel-protocol",
             "umbel-actors",
             "umbel-derive",
+            "umbel-secret",
             "umbel-supervision",
         ],
         ours_in_tests: &[],
