@@ -6,10 +6,7 @@ use std::sync::Arc;
 
 use rustls::RootCertStore;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime,
-};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
 use rustls::server::VerifierBuilderError;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
@@ -99,15 +96,9 @@ impl Credentials {
         let validity = Validity::of(&chain[0])
             .ok_or_else(|| certificate.unusable("it is not an X.509 certificate"))?;
 
-        let private = PrivateKeyDer::from_pem_slice(key.text.as_bytes()).map_err(|error| {
-            key.unusable(&format!(
-                "it contains no readable private key ({})",
-                files::describe(&error)
-            ))
-        })?;
         let signing = provider()
             .key_provider
-            .load_private_key(private)
+            .load_private_key(key.private_key()?)
             .map_err(|error| key.unusable(&format!("the private key cannot be used ({error})")))?;
         let certified_key = Arc::new(CertifiedKey::new(chain, signing));
         if certified_key.keys_match().is_err() {
@@ -131,10 +122,10 @@ impl Credentials {
         let credentials = Self {
             name,
             validity,
-            certificate_pem: certificate.text,
-            key_pem: key.text,
+            certificate_pem: certificate.text(),
+            key_pem: key.text(),
             key_warning: key.warning,
-            authorities_pem: trusted.text,
+            authorities_pem: trusted.text(),
             certified_key,
             authorities,
             revocation_lists: Vec::new(),
@@ -185,7 +176,7 @@ impl Credentials {
     /// read.
     pub fn with_revocation_lists(mut self, file: impl AsRef<Path>) -> Result<Self, CertsError> {
         let file = PemFile::read(file.as_ref(), Secrecy::Public)?;
-        let lists = file.revocation_lists()?;
+        let lists = file.pem.revocation_lists();
         if lists.is_empty() {
             return Err(file.unusable("it contains no revocation list"));
         }
@@ -242,7 +233,7 @@ impl Credentials {
         let authority = directory.join(AUTHORITY_FILE);
         match files::write(&authority, &self.authorities_pem, Secrecy::Public, Overwrite::Refuse) {
             Err(CertsError::Exists { .. })
-                if PemFile::read(&authority, Secrecy::Public)?.text == self.authorities_pem => {}
+                if PemFile::read(&authority, Secrecy::Public)?.text() == self.authorities_pem => {}
             written => written?,
         }
         let key = directory.join(format!("{node}-key.pem"));

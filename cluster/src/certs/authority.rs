@@ -150,10 +150,7 @@ impl Authority {
             cluster_of(&chain[0]).map_err(|reason| certificate.unusable(reason))?;
         let validity =
             Validity::of(&chain[0]).ok_or_else(|| certificate.unusable("its dates are invalid"))?;
-        if !key.has_section("PRIVATE KEY") {
-            return Err(key.unusable("it contains no private key"));
-        }
-        let pair = KeyPair::from_pem(&key.text).map_err(|error| {
+        let pair = KeyPair::try_from(&key.private_key()?).map_err(|error| {
             key.unusable(&format!("it contains no readable private key ({error})"))
         })?;
         if pair.subject_public_key_info() != public_key {
@@ -161,7 +158,7 @@ impl Authority {
         }
         let issuer = Issuer::from_ca_cert_der(&chain[0], pair)
             .map_err(|error| certificate.unusable(&error.to_string()))?;
-        let (certificate_pem, key_pem) = (certificate.text, key.text);
+        let (certificate_pem, key_pem) = (certificate.text(), key.text());
         Ok(Self { cluster, validity, certificate_pem, key_pem, issuer })
     }
 
@@ -221,14 +218,12 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &self.issuer).map_err(creation_error)?;
 
-        let issued = |text: String| {
-            let path = format!("(just issued to {node})").into();
-            PemFile { path, text, warning: None }
-        };
+        let issued =
+            |text: &str| PemFile::parse(format!("(just issued to {node})"), text.as_bytes());
         Credentials::read(
-            issued(certificate.pem()),
-            issued(key.serialize_pem()),
-            issued(self.certificate_pem.clone()),
+            issued(&certificate.pem())?,
+            issued(&key.serialize_pem())?,
+            issued(&self.certificate_pem)?,
         )
     }
 

@@ -1,11 +1,12 @@
 //! PEM files that are written atomically, with the right permissions.
 
+use std::fmt::Display;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use umbel_secret::{Pem, PemError};
 
 use super::CertsError;
 use crate::tls::provider;
@@ -33,7 +34,7 @@ pub(super) enum Secrecy {
 /// The contents of a PEM file, with its path for error messages.
 pub(super) struct PemFile {
     pub(super) path: PathBuf,
-    pub(super) text: String,
+    pub(super) pem: Pem,
     /// Warning about a key that was accepted although all users can read it. The caller logs it
     /// when it starts to use the key, because a node reads its files again every minute.
     pub(super) warning: Option<String>,
@@ -41,6 +42,7 @@ pub(super) struct PemFile {
 
 impl PemFile {
     pub(super) fn read(path: &Path, secrecy: Secrecy) -> Result<Self, CertsError> {
+        Pem::check_path(path).map_err(|why| unusable(Path::new("the value for a file"), &why))?;
         let read = |source| CertsError::Read { file: path.to_owned(), source };
         let file = File::open(path).map_err(read)?;
         let metadata = file.metadata().map_err(read)?;
@@ -49,17 +51,20 @@ impl PemFile {
         }
         let mut bytes = Vec::new();
         file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(read)?;
-        let length = bytes.len() as u64;
-        let text = String::from_utf8(bytes).unwrap_or_default();
-        let file = Self { path: path.to_owned(), text, warning: None };
-        match length {
-            0 => Err(file.unusable("it is empty")),
-            length if length > FILE_BYTES_MAX => Err(file.unusable("it is larger than 1 MiB")),
-            _ if file.text.is_empty() => {
-                Err(file.unusable("it is not PEM, because it is not text"))
-            }
-            _ => file.admitted(secrecy, &metadata),
+        if bytes.is_empty() {
+            return Err(unusable(path, &"it is empty"));
         }
+        if bytes.len() as u64 > FILE_BYTES_MAX {
+            return Err(unusable(path, &"it is larger than 1 MiB"));
+        }
+        Self::parse(path, &bytes)?.admitted(secrecy, &metadata)
+    }
+
+    /// Reads bytes that come from `origin`, which errors name.
+    pub(super) fn parse(origin: impl AsRef<Path>, bytes: &[u8]) -> Result<Self, CertsError> {
+        let path = origin.as_ref();
+        let pem = Pem::parse(bytes).map_err(|why| unusable(path, &why))?;
+        Ok(Self { path: path.to_owned(), pem, warning: None })
     }
 
     /// Checks a private key's file: first its contents, and then its permissions.
@@ -68,7 +73,8 @@ impl PemFile {
     /// for a certificate, and need not be reported.
     fn admitted(mut self, secrecy: Secrecy, metadata: &fs::Metadata) -> Result<Self, CertsError> {
         if secrecy == Secrecy::Private {
-            if self.has_section("CERTIFICATE") && !self.has_section("PRIVATE KEY") {
+            let lacks_key = matches!(self.pem.private_key(), Err(PemError::Missing { .. }));
+            if lacks_key && self.pem.certificates().is_ok() {
                 return Err(self.misplaced("a certificate", "a private key"));
             }
             self.warning = refuse_exposed_key(&self.path, metadata, || is_read_only(&self.path))?;
@@ -76,36 +82,21 @@ impl PemFile {
         Ok(self)
     }
 
-    /// Returns whether the file has a section whose label ends with `label`, in the format of RFC
-    /// 7468.
-    pub(super) fn has_section(&self, label: &str) -> bool {
-        let end = format!("{label}-----");
-        self.text
-            .lines()
-            .any(|line| line.starts_with("-----BEGIN") && line.trim_end().ends_with(&end))
-    }
-
     /// Returns the certificates in the file, in order. There is at least one.
     pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, CertsError> {
-        let certificates = CertificateDer::pem_slice_iter(self.text.as_bytes())
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| self.unusable(&format!("it is not PEM ({})", describe(&error))))?;
-        if certificates.is_empty() {
-            if self.has_section("PRIVATE KEY") {
-                return Err(self.misplaced("a private key", "a certificate"));
-            }
-            return Err(self.unusable("there is no certificate in it"));
-        }
-        Ok(certificates)
+        self.pem.certificates().map_err(|why| match self.pem.private_key() {
+            Ok(_) => self.misplaced("a private key", "a certificate"),
+            Err(_) => unusable(&self.path, &why),
+        })
     }
 
-    /// Returns the revocation lists in the file, in order. There may be none.
-    pub(super) fn revocation_lists(
-        &self,
-    ) -> Result<Vec<CertificateRevocationListDer<'static>>, CertsError> {
-        CertificateRevocationListDer::pem_slice_iter(self.text.as_bytes())
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| self.unusable(&format!("it is not PEM ({})", describe(&error))))
+    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, CertsError> {
+        self.pem.private_key().map_err(|why| unusable(&self.path, &why))
+    }
+
+    /// Returns the file as clean PEM.
+    pub(super) fn text(&self) -> String {
+        self.pem.text().to_owned()
     }
 
     pub(super) fn misplaced(&self, found: &'static str, wanted: &'static str) -> CertsError {
@@ -113,22 +104,12 @@ impl PemFile {
     }
 
     pub(super) fn unusable(&self, reason: &str) -> CertsError {
-        CertsError::Unusable { file: self.path.clone(), reason: reason.to_owned() }
+        unusable(&self.path, &reason)
     }
 }
 
-/// Describes a PEM error. The library's own text prints section markers as lists of numbers.
-pub(super) fn describe(error: &pem::Error) -> String {
-    match error {
-        pem::Error::MissingSectionEnd { end_marker } => {
-            format!("it is cut short: there is no END {}", String::from_utf8_lossy(end_marker))
-        }
-        pem::Error::IllegalSectionStart { line } => {
-            format!("malformed: {:?}", String::from_utf8_lossy(line))
-        }
-        pem::Error::NoItemsFound => "it contains no section of that kind".to_owned(),
-        other => other.to_string(),
-    }
+fn unusable(file: &Path, reason: &dyn Display) -> CertsError {
+    CertsError::Unusable { file: file.to_owned(), reason: reason.to_string() }
 }
 
 /// Writes a file atomically: writes and syncs a temporary file, and then gives it its final name.

@@ -106,11 +106,11 @@ impl SecretRoots {
         let from = UnixTime::since_unix_epoch(now.saturating_sub(DAY));
         let authority = Authority::create_below(&self.roots, self.cluster.clone(), from, LIFETIME)?;
         let issued = authority.issue(node, &IssueOptions::new().issued_at(from))?;
-        let file = |text| PemFile { path: "(from the secret)".into(), text, warning: None };
+        let file = |text: String| PemFile::parse("(from the secret)", text.as_bytes());
         Credentials::read(
-            file(issued.certificate_pem + authority.certificate_pem()),
-            file(issued.key_pem),
-            file(self.roots.iter().map(CertifiedIssuer::pem).collect()),
+            file(issued.certificate_pem + authority.certificate_pem())?,
+            file(issued.key_pem)?,
+            file(self.roots.iter().map(CertifiedIssuer::pem).collect())?,
         )
     }
 

@@ -91,7 +91,7 @@ impl RevocationListView {
         let view = |list: &CertificateRevocationListDer<'_>| {
             Self::of(list).ok_or_else(|| file.unusable("one of its revocation lists is malformed"))
         };
-        file.revocation_lists()?.iter().map(view).collect()
+        file.pem.revocation_lists().iter().map(view).collect()
     }
 
     pub(super) fn of(der: &CertificateRevocationListDer<'_>) -> Option<Self> {

@@ -2,6 +2,7 @@
 
 use reqwest::blocking::ClientBuilder;
 use reqwest::{Certificate, Identity};
+use umbel_secret::Pem;
 
 /// The certificates that the environment names. By default the authorities of the operating system
 /// are trusted, and the client has no certificate of its own.
@@ -26,8 +27,9 @@ impl CertificateFiles {
     pub(crate) fn read(&self, ignored: &mut Vec<String>) -> Certificates {
         let mut read = |file: &Option<(&'static str, String)>| {
             let (name, path) = file.as_ref()?;
-            let content = std::fs::read(path);
-            content.map_err(|why| ignored.push(format!("{name}: {why}"))).ok()
+            let read = std::fs::read(path).map_err(|why| why.to_string());
+            let pem = read.and_then(|bytes| Pem::parse(&bytes).map_err(|why| why.to_string()));
+            pem.map_err(|why| ignored.push(format!("{name}: {why}"))).ok()
         };
         let (authorities, key, certificate) =
             (read(&self.authorities), read(&self.key), read(&self.certificate));
@@ -38,14 +40,14 @@ impl CertificateFiles {
         };
         let mut certificates = Certificates::default();
         if let Some(pem) = authorities {
-            match Certificate::from_pem_bundle(&pem) {
+            match Certificate::from_pem_bundle(pem.text().as_bytes()) {
                 Ok(found) if !found.is_empty() => certificates.authorities = found,
                 _ => refuse(&self.authorities, "expected certificates in PEM"),
             }
         }
         match (key, certificate) {
             (Some(key), Some(certificate)) => {
-                match Identity::from_pem(&[certificate, b"\n".to_vec(), key].concat()) {
+                match Identity::from_pem([certificate.text(), key.text()].concat().as_bytes()) {
                     Ok(identity) => certificates.identity = Some(identity),
                     Err(_) => refuse(&self.key, "expected a key and a certificate in PEM"),
                 }
