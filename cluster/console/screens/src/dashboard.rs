@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -51,11 +52,37 @@ pub struct Dashboard {
 struct Site {
     client: Client,
     token: String,
-    cookie: String,
+    login: Login,
     /// The base path, with a slash at both ends.
     base: String,
     address: IpAddr,
     hosts: Vec<String>,
+}
+
+/// The proof that a browser has opened the URL with the token.
+///
+/// A browser sends a cookie to all ports of its host, but only below the cookie's path. So the pages lie in
+/// a folder that no other server can guess. An address alone, as in a history or a proxy's log, grants nothing.
+/// Both values follow from the token, so that they outlast a restart with `--token-file`.
+struct Login {
+    /// The folder below the base path, with a slash at its end.
+    folder: String,
+    /// The name and the value of the cookie.
+    cookie: String,
+}
+
+impl Login {
+    fn of(token: &str) -> Self {
+        let derive = |purpose: &str| -> String {
+            let digest = Sha256::new().chain_update(purpose).chain_update(token).finalize();
+            digest[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+        };
+        Self { folder: derive("folder:") + "/", cookie: format!("umbel={}", derive("cookie:")) }
+    }
+
+    fn is_in(&self, cookies: &str) -> bool {
+        cookies.split(';').any(|it| it.trim().as_bytes().ct_eq(self.cookie.as_bytes()).into())
+    }
 }
 
 impl Dashboard {
@@ -107,12 +134,10 @@ impl Dashboard {
             "http://{address}{base}?token={}",
             if options.token_file.is_some() { "TOKEN" } else { &token }
         );
-        // Browsers do not separate cookies by port.
-        let cookie = format!("umbel-{}=", address.port());
         let site = Arc::new(Site {
             client,
+            login: Login::of(&token),
             token,
-            cookie,
             base,
             address: address.ip(),
             hosts: options.allow_host,
@@ -162,7 +187,7 @@ fn read_token(file: &Path) -> Result<String, Stop> {
 fn with_header(mut response: Response, name: &'static str, value: &str) -> Response {
     response
         .headers_mut()
-        .insert(name, value.parse().expect("the base path, the token and URLs are visible ASCII"));
+        .insert(name, value.parse().expect("the base path, the cookie and URLs are visible ASCII"));
     response
 }
 
@@ -222,18 +247,15 @@ impl Site {
             return plain(404, &format!("the dashboard is at {}", self.base));
         };
         if self.is_token(&field(query, "token").replace(' ', "+")) {
-            let cookie = format!(
-                "{}{}; Path={}; HttpOnly; SameSite=Strict",
-                self.cookie, self.token, self.base
-            );
-            return with_header(redirect(&format!("{}cluster", self.base)), "set-cookie", &cookie);
+            // `Strict` would withhold the cookie after a click on a page of another site. A view changes nothing.
+            let pages = format!("{}{}", self.base, self.login.folder);
+            let cookie = format!("{}; Path={pages}; HttpOnly; SameSite=Lax", self.login.cookie);
+            return with_header(redirect(&format!("{pages}cluster")), "set-cookie", &cookie);
         }
+        let path = path.strip_prefix(&self.login.folder).unwrap_or(path);
         let has_bearer =
             header("authorization").strip_prefix("Bearer ").is_some_and(|it| self.is_token(it));
-        let has_cookie = header("cookie")
-            .split(';')
-            .filter_map(|it| it.trim().strip_prefix(&self.cookie))
-            .any(|it| self.is_token(it));
+        let has_cookie = self.login.is_in(&header("cookie"));
         match (request.method().as_str(), path) {
             _ if !has_bearer && !has_cookie => {
                 plain(401, "the token is missing or wrong; open the URL that umbel has printed")
