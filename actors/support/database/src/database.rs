@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use sqlx::pool::PoolConnection;
-use sqlx::{Any, AnyConnection, AnyPool, Connection, PgPool, Pool};
+use sqlx::{Any, AnyConnection, AnyPool, PgPool, Pool};
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -152,12 +152,7 @@ impl Database {
             }
             let pools = Pools::new(&options, reached.connect.clone(), shared).map_err(refused)?;
             let is_pooled = reached.is_pooled;
-            if url.hosts().is_some() {
-                failover::spawn(options.clone(), &pools, reached);
-            } else {
-                // The database has answered, and this connection has no further use.
-                let _ = reached.connection.close().await;
-            }
+            failover::start(options.clone(), &pools, reached).await;
             tracing::debug!(url = %url, connections = options.connections_max, "opened a database");
             let (write_permits, unanswered) = (Arc::new(Semaphore::new(1)), Arc::default());
             Ok(Self {
@@ -358,7 +353,7 @@ impl Database {
     }
 
     pub(crate) fn acquire_error(&self, pool: &Pool<impl Driver>, why: sqlx::Error) -> AcquireError {
-        match why {
+        match driver_error::of_connection(why) {
             sqlx::Error::PoolClosed => AcquireError::Closed,
             sqlx::Error::PoolTimedOut => {
                 AcquireError::timeout(pool, pool.options().get_acquire_timeout())

@@ -5,6 +5,14 @@ use std::time::Duration;
 
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
+use crate::server_error::ServerError;
+use crate::tunnel::Failure;
+
+/// Returns the error to report for a failed attempt to connect.
+pub(crate) fn of_connection(why: sqlx::Error) -> sqlx::Error {
+    Failure::restore(&why).unwrap_or_else(|| ServerError::wrap(why))
+}
+
 /// Returns the error for a request that got no answer in time.
 pub(crate) fn no_answer(within: Duration) -> sqlx::Error {
     let why = format!("the database did not respond within {within:?}");
@@ -26,6 +34,11 @@ pub(crate) fn is_lock_timeout(why: &sqlx::Error) -> bool {
 /// Returns whether the server has no free connection: `too_many_connections`, 53300.
 pub(crate) fn is_server_full(why: &sqlx::Error) -> bool {
     state(why).as_deref() == Some("53300")
+}
+
+/// Returns whether the server has refused the password: `invalid_password`, 28P01.
+pub(crate) fn is_wrong_password(why: &sqlx::Error) -> bool {
+    state(why).as_deref() == Some("28P01")
 }
 
 /// Returns whether the user lacks a privilege: `insufficient_privilege`, 42501.
@@ -65,9 +78,10 @@ pub(crate) fn is_broken(why: &sqlx::Error) -> bool {
 
 /// Returns whether a statement has failed because of an outage or of contention.
 pub(crate) fn is_unavailable(why: &sqlx::Error) -> bool {
-    // A lost connection, a read-only server, an idle transaction, a conflict, a deadlock, a lack of
-    // resources, a lock's timeout, and a cancellation or shutdown.
-    const STATES: [&str; 8] = ["08", "25006", "25P03", "40001", "40P01", "53", "55P03", "57"];
+    // A lost connection, a read-only server, an idle or a long transaction, a conflict, a deadlock,
+    // a lack of resources, a lock's timeout, and a cancellation or shutdown.
+    const STATES: [&str; 9] =
+        ["08", "25006", "25P03", "25P04", "40001", "40P01", "53", "55P03", "57"];
     // `SQLITE_INTERRUPT`, which is a cancellation too.
     const INTERRUPTED: u32 = 9;
     is_broken(why)

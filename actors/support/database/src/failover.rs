@@ -1,35 +1,77 @@
-//! Follows the primary among the hosts of a URL.
+//! Keeps the pools on the primary among the hosts of a URL, and on the password in its file.
 //!
-//! A pool of sqlx connects to one host, and has no hook for a failed attempt. So a task watches that host on
-//! a connection of its own, and redirects the pools.
+//! A pool of sqlx has one host and one password, and no hook for a failed attempt. So a task watches
+//! both, and changes the pools.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use sqlx::Any;
+use sqlx::any::AnyConnectOptions;
+use sqlx::{Any, Connection};
 use tokio::time::{sleep, timeout};
 
 use crate::open::{self, Reached};
 use crate::options::DatabaseOptions;
 use crate::pool;
 use crate::pools::Pools;
+use crate::url::{DatabaseUrl, Hosts};
 
-/// The pause between two checks of the primary, and between two searches for one.
+/// The pause between two checks, and between two searches for a primary.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Starts a task that runs until the pools are closed or dropped.
-pub(crate) fn spawn(options: Arc<DatabaseOptions>, pools: &Arc<Pools>, primary: Reached) {
+/// Starts a task if there is something to watch. It runs until the pools are closed or dropped.
+pub(crate) async fn start(options: Arc<DatabaseOptions>, pools: &Arc<Pools>, reached: Reached) {
     let mut closed = pools.any.close_event();
     let pools = Arc::downgrade(pools);
-    tokio::spawn(async move { closed.do_until(follow(&options, &pools, primary)).await });
+    if let Some(hosts) = options.url.hosts().cloned() {
+        tokio::spawn(async move {
+            closed.do_until(follow_primary(&options, &hosts, &pools, reached)).await
+        });
+        return;
+    }
+    let Reached { mut connect, connection, .. } = reached;
+    let _ = connection.close().await;
+    if options.url.server().is_some_and(|it| it.password_file.is_some() && it.password().is_ok()) {
+        let follow_password = async move {
+            while let Some(pools) = after_pause(&pools).await {
+                renew_password(&options, &options.url, &mut connect, &pools);
+            }
+        };
+        tokio::spawn(async move { closed.do_until(follow_password).await });
+    }
 }
 
-async fn follow(options: &DatabaseOptions, pools: &Weak<Pools>, mut primary: Reached) {
-    let Some(hosts) = options.url.hosts() else { return };
+async fn after_pause(pools: &Weak<Pools>) -> Option<Arc<Pools>> {
+    sleep(PAUSE).await;
+    pools.upgrade()
+}
+
+/// Changes `connect` and the pools if the file has another password for `host`.
+fn renew_password(
+    options: &DatabaseOptions,
+    host: &DatabaseUrl,
+    connect: &mut AnyConnectOptions,
+    pools: &Pools,
+) {
+    if let Ok(now) = options.connect(host)
+        && now.database_url != connect.database_url
+    {
+        connect.database_url = now.database_url;
+        if let Err(why) = pools.renew(connect) {
+            tracing::warn!(url = %host, %why, "the pools could not get the new password");
+        }
+    }
+}
+
+async fn follow_primary(
+    options: &DatabaseOptions,
+    hosts: &Hosts,
+    pools: &Weak<Pools>,
+    mut primary: Reached,
+) {
     let mut is_lost = false;
-    loop {
-        sleep(PAUSE).await;
-        let Some(pools) = pools.upgrade() else { return };
+    while let Some(pools) = after_pause(pools).await {
+        renew_password(options, &primary.url, &mut primary.connect, &pools);
         let within = hosts.connect_within;
         if !is_lost
             && let Ok(Ok(())) =
@@ -42,6 +84,8 @@ async fn follow(options: &DatabaseOptions, pools: &Weak<Pools>, mut primary: Rea
             if found.url != primary.url {
                 pools.redirect(&found.connect)?;
                 tracing::warn!(from = %primary.url, to = %found.url, "the database has another primary");
+            } else {
+                pools.renew(&found.connect)?;
             }
             Ok(found)
         });

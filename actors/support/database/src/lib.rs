@@ -111,7 +111,7 @@
 // - The suite in `tests/database/suite` passes on SQLite and on PostgreSQL. The API that they share has no
 //   feature of only one of them.
 // - The settings of a transaction end with it.
-// - No error or log line contains the password of a URL.
+// - No error or log line contains a part of a password or of a key, even if its input is damaged.
 
 mod database;
 mod driver;
@@ -126,12 +126,14 @@ mod native;
 mod open;
 mod operation;
 mod options;
+mod password_file;
 mod pool;
 mod pools;
-mod run_refusal;
+mod server_error;
 mod session;
 mod statements;
 mod transaction;
+mod tunnel;
 mod url;
 
 pub use database::{AcquireError, CloseError, Database};

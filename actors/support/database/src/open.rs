@@ -1,14 +1,14 @@
 //! Opening a database.
 
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{env, fs};
 
 use sqlx::any::AnyConnectOptions;
 use sqlx::{Any, AnyConnection, ConnectOptions, Connection, Executor, Row};
 use thiserror::Error;
+use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_derive::DebugAsDisplay;
 
@@ -16,7 +16,7 @@ use crate::driver_error;
 use crate::options::DatabaseOptions;
 use crate::pool;
 use crate::session::Session;
-use crate::url::{Access, DatabaseKind, DatabaseUrl, Hosts, UrlError, network_hosts};
+use crate::url::{Access, DatabaseKind, DatabaseUrl, Hosts, Role, Server, UrlError};
 
 /// Error returned when a database cannot be opened. Its text never contains the password.
 #[derive(DebugAsDisplay, Error)]
@@ -45,11 +45,9 @@ pub enum OpenError {
         #[source]
         why: Option<sqlx::Error>,
     },
-    /// The server's certificate is not trusted, or the server does not support TLS.
-    #[error(
-        "{url} is not trusted: {why}; a remote server needs a certificate for its host name, from an \
-         authority that `sslrootcert=FILE` names; in a trusted network, use `sslmode=disable`"
-    )]
+    /// The server's certificate is not trusted, the server has refused the client's certificate, or
+    /// the server does not support TLS.
+    #[error("{url} is not trusted: {why}; {}", advice_on_trust(url))]
     Untrusted {
         /// The URL of the database.
         url: DatabaseUrl,
@@ -73,6 +71,16 @@ fn last_error(why: &Option<sqlx::Error>) -> String {
     why.as_ref().map_or_else(|| "it does not respond".into(), ToString::to_string)
 }
 
+fn advice_on_trust(url: &DatabaseUrl) -> &'static str {
+    if url.servers().iter().any(|it| it.tls.authorities.is_some()) {
+        "only the authorities in `sslrootcert` are trusted, and the certificates must have version 3 of \
+         X.509; `verify-full` also needs the host name among their alternative names"
+    } else {
+        "a remote server needs a certificate for its host name, from a public authority or from one that \
+         `sslrootcert=FILE` names; in a trusted network, use `sslmode=disable`"
+    }
+}
+
 /// Returns advice if PgBouncer refused the connection: it accepts only a few of the parameters that
 /// clients send.
 fn advice(why: &sqlx::Error) -> &'static str {
@@ -84,14 +92,14 @@ fn advice(why: &sqlx::Error) -> &'static str {
          `max_prepared_statements`"
     } else {
         "; set these settings for a role instead, as in `ALTER ROLE shop SET search_path = shop`, with one \
-         role for each schema; then remove `options` from the URL, and leave `statement_within` unset"
+         role for each schema; then remove `options` and `schema` from the URL, and leave `statement_within` unset"
     }
 }
 
 impl OpenError {
     fn refused(url: &DatabaseUrl, why: sqlx::Error) -> Self {
         let url = url.clone();
-        match why {
+        match driver_error::of_connection(why) {
             why @ sqlx::Error::Tls(_) => Self::Untrusted { url, why },
             // This error comes from a TLS handshake; the driver reports it as a broken connection.
             sqlx::Error::Io(why) if why.kind() == ErrorKind::InvalidData => {
@@ -121,25 +129,6 @@ pub(crate) async fn reach(options: &DatabaseOptions) -> Result<Reached, OpenErro
     if let (Some(path), Some(Access::Create)) = (url.path(), url.access()) {
         create(path)?;
     }
-    // Only the option `hostaddr` overrides this variable, and it cannot hold a host name.
-    if let Ok(address) = env::var("PGHOSTADDR")
-        && is_address(&address)
-        && !network_hosts(url).iter().all(|host| is_address(host))
-    {
-        tracing::warn!(
-            %url,
-            address,
-            "sqlx 0.9.1 and later connect to the address in PGHOSTADDR instead of the URL's host; \
-             unset that variable"
-        );
-    }
-    for (option, path) in url.tls_files() {
-        // The driver would report a missing file as an unreachable server, without the file's name.
-        if let Err(why) = fs::File::open(&path) {
-            let why = sqlx::Error::Configuration(format!("{option}={path}: {why}").into());
-            return Err(OpenError::refused(url, why));
-        }
-    }
     let within = options.open_within;
     let deadline = Instant::now() + within;
     let (mut pause, longest) = RETRY_PAUSES;
@@ -167,10 +156,6 @@ pub(crate) async fn reach(options: &DatabaseOptions) -> Result<Reached, OpenErro
     }
 }
 
-fn is_address(host: &str) -> bool {
-    host.parse::<IpAddr>().is_ok()
-}
-
 /// Returns the first host that can write. `last` is the previous primary, which is tried first, and whether
 /// it was behind a pooler.
 pub(crate) async fn search(
@@ -178,29 +163,57 @@ pub(crate) async fn search(
     hosts: &Hosts,
     last: Option<(&DatabaseUrl, bool)>,
 ) -> Result<Reached, sqlx::Error> {
-    let mut urls: Vec<_> = hosts.urls.iter().collect();
-    urls.sort_by_key(|it| last.is_none_or(|(url, _)| url != *it));
     let within = hosts.connect_within;
+    let last_url = last.map(|(url, _)| url);
+    let mut names: Vec<_> = hosts.urls.iter().collect();
+    names.sort_by_key(|it| last_url.is_none_or(|last| !last.has_host_of(it)));
     let mut reasons = Vec::new();
     let mut refusal = None;
-    for url in urls {
-        let reached = timeout(within, try_connect(options, url)).await;
-        match reached.unwrap_or_else(|_| Err(driver_error::no_answer(within))) {
-            // The store of durable actors decides only once whether it prepares statements.
-            Ok(reached) if last.is_some_and(|(_, is_pooled)| is_pooled != reached.is_pooled) => {
-                reasons.push(format!("{url}: put all hosts behind a pooler, or none"));
+    for name in names {
+        let Ok(mut urls) = timeout(within, each_address(name)).await else {
+            reasons.push(format!("{name}: its name was not resolved within {within:?}"));
+            continue;
+        };
+        urls.sort_by_key(|it| last_url != Some(it));
+        for url in urls {
+            let reached = timeout(within, try_connect(options, &url)).await;
+            match reached.unwrap_or_else(|_| Err(driver_error::no_answer(within))) {
+                // The store of durable actors decides only once whether it prepares statements.
+                Ok(reached)
+                    if last.is_some_and(|(_, is_pooled)| is_pooled != reached.is_pooled) =>
+                {
+                    reasons.push(format!("{url}: put all hosts behind a pooler, or none"));
+                }
+                Ok(reached) => return Ok(reached),
+                Err(sqlx::Error::Io(why)) if why.kind() != ErrorKind::InvalidData => {
+                    reasons.push(format!("{url}: {why}"));
+                }
+                // Only `open` gives up, for example at a wrong password.
+                Err(why) if last.is_none() && !driver_error::is_transient(&why) => {
+                    refusal = Some(why);
+                }
+                Err(why) => reasons.push(format!("{url}: {why}")),
             }
-            Ok(reached) => return Ok(reached),
-            Err(sqlx::Error::Io(why)) if why.kind() != ErrorKind::InvalidData => {
-                reasons.push(format!("{url}: {why}"));
-            }
-            // Only `open` gives up, for example at a wrong password.
-            Err(why) if last.is_none() && !driver_error::is_transient(&why) => refusal = Some(why),
-            Err(why) => reasons.push(format!("{url}: {why}")),
         }
     }
     let reasons = format!("no host can write: {}", reasons.join("; "));
     Err(refusal.unwrap_or_else(|| io::Error::other(reasons).into()))
+}
+
+/// Returns a URL for each address of a host that has several. Otherwise the URL keeps its name, so that
+/// each new connection resolves it.
+async fn each_address(url: &DatabaseUrl) -> Vec<DatabaseUrl> {
+    if let Some(server @ Server { host, .. }) = url.server()
+        && host.address.is_none()
+        && !host.is_socket()
+        && let Ok(addresses) = lookup_host((&*host.name, host.port())).await
+    {
+        let urls: Vec<_> = addresses.map(|it| server.at(it.ip()).into()).collect();
+        if urls.len() > 1 {
+            return urls;
+        }
+    }
+    vec![url.clone()]
 }
 
 /// Returns a row if PostgreSQL confirms a commit before it is on disk.
@@ -208,8 +221,12 @@ const UNSYNCED: &str = "SELECT 1 WHERE current_setting('synchronous_commit') = '
 
 async fn try_connect(options: &DatabaseOptions, url: &DatabaseUrl) -> Result<Reached, sqlx::Error> {
     let mut connect = options.connect(url)?;
-    let mut connection = AnyConnection::connect_with(&connect).await?;
+    let connected = AnyConnection::connect_with(&connect).await;
+    let mut connection = connected.map_err(|why| explain(url, why))?;
     let mut is_pooled = false;
+    if let Some(role) = url.server().and_then(|it| it.role) {
+        check_role(role, &mut connection).await?;
+    }
     if options.url.hosts().is_some() {
         pool::check_writable::<Any>(&mut connection).await?;
     }
@@ -242,6 +259,31 @@ async fn try_connect(options: &DatabaseOptions, url: &DatabaseUrl) -> Result<Rea
         }
     }
     Ok(Reached { url: url.clone(), connect, connection, is_pooled })
+}
+
+/// Returns the error of a failed attempt to connect. If a password was missing, it gives the reason.
+fn explain(url: &DatabaseUrl, why: sqlx::Error) -> sqlx::Error {
+    if driver_error::is_wrong_password(&why)
+        && let Some(Err(reason)) = url.server().map(Server::password)
+    {
+        let why = format!("the server asks for a password, but the URL has none, and {reason}");
+        return sqlx::Error::Configuration(why.into());
+    }
+    driver_error::of_connection(why)
+}
+
+async fn check_role(role: Role, connection: &mut AnyConnection) -> Result<(), sqlx::Error> {
+    let (query, wanted) = match role {
+        Role::ReadOnly => {
+            ("SELECT 1 WHERE current_setting('transaction_read_only') = 'on'", "read-only")
+        }
+        Role::Standby => ("SELECT 1 WHERE pg_is_in_recovery()", "a standby"),
+    };
+    if connection.fetch_optional(query).await?.is_none() {
+        let why = format!("the server is not {wanted}, which target_session_attrs demands");
+        return Err(sqlx::Error::Configuration(why.into()));
+    }
+    Ok(())
 }
 
 /// Returns a small query that checks whether the database responds. On SQLite it reads the file.

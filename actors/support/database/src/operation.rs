@@ -11,7 +11,7 @@ use crate::database::{AcquireError, Database};
 use crate::driver::Driver;
 use crate::driver_error;
 use crate::options::millis;
-use crate::run_refusal::RunRefusal;
+use crate::server_error::ServerError;
 use crate::transaction::{Begun, Transaction};
 use crate::url::DatabaseKind;
 
@@ -31,17 +31,24 @@ pub enum OperationError {
     },
     /// A statement or the commit failed, and was rolled back. Earlier statements of a `run` stay committed.
     #[error("{0}; {effect}", effect = effect_of(.0))]
-    Failed(#[from] sqlx::Error),
+    Failed(#[source] sqlx::Error),
     /// A commit was sent, or a statement outside a transaction, and no valid answer arrived. A write
     /// may have taken effect, or may still do so. Repeat it only if it is idempotent.
     #[error("{0}; a write may have taken effect")]
     Unknown(#[source] sqlx::Error),
 }
 
+impl From<sqlx::Error> for OperationError {
+    fn from(why: sqlx::Error) -> Self {
+        Self::Failed(ServerError::wrap(why))
+    }
+}
+
 impl OperationError {
     /// Classifies the error of a request that commits by itself.
     #[doc(hidden)]
     pub fn of_commit(why: sqlx::Error) -> Self {
+        let why = ServerError::wrap(why);
         if driver_error::is_refusal(&why) { Self::Failed(why) } else { Self::Unknown(why) }
     }
 
@@ -124,7 +131,7 @@ impl Database {
                 begun.map_err(|why| OperationError::Acquire(self.acquire_error(pool, why)))?;
             let transaction = transaction.insert(begun);
             let value = work(&mut transaction.loan).await?;
-            transaction.check().await.map_err(OperationError::Failed)?;
+            transaction.check().await.map_err(OperationError::from)?;
             is_commit_sent = true;
             transaction.commit_checked().await.map_err(OperationError::of_commit)?;
             Ok(value)
@@ -168,9 +175,7 @@ impl Database {
         };
         let outcome = self.in_time(self.options().operation_within, operation).await;
         outcome.flatten().map_err(|why| match OperationError::of_commit(why) {
-            OperationError::Failed(sqlx::Error::Database(why)) => {
-                OperationError::Failed(sqlx::Error::Database(Box::new(RunRefusal(why))))
-            }
+            OperationError::Failed(why) => OperationError::Failed(ServerError::wrap_of_run(why)),
             why => why,
         })
     }
@@ -201,7 +206,7 @@ pub async fn begin_long_operation(database: &Database) -> Result<Transaction, Ac
 
 /// Describes what a failed operation has left in the database.
 fn effect_of(why: &sqlx::Error) -> &'static str {
-    if RunRefusal::is_in(why) {
+    if ServerError::is_of_run(why) {
         "earlier statements may have taken effect"
     } else {
         "nothing was written"

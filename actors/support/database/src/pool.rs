@@ -77,9 +77,12 @@ pub(crate) fn postgres<D: Driver>(
     options: &DatabaseOptions,
     shared: Arc<Shared>,
 ) -> PoolOptions<D> {
-    let needs_primary = options.url.hosts().is_some();
+    // The URL owns its tunnel, which must stay open for as long as any clone of the pool.
+    let url = options.url.clone();
+    let needs_primary = url.hosts().is_some();
     let pool = limits::<D>(options);
     pool.after_connect(move |connection, _| {
+        let needs_primary = url.hosts().is_some();
         Box::pin(async move {
             if needs_primary {
                 // The pool tries again after an error, with the host that it has by then.

@@ -70,12 +70,18 @@ impl Pools {
         further.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Sends all new connections to another host, and replaces the open ones.
-    pub(crate) fn redirect(&self, connect: &AnyConnectOptions) -> Result<(), sqlx::Error> {
+    /// Gives all new connections other options.
+    pub(crate) fn renew(&self, connect: &AnyConnectOptions) -> Result<(), sqlx::Error> {
         if let Some(native) = &self.native {
             native.set_connect_options(connect.try_into()?);
         }
         self.any.set_connect_options(connect.clone());
+        self.further().iter().try_for_each(|it| it.renew(connect))
+    }
+
+    /// Sends all new connections to another host, and replaces the open ones.
+    pub(crate) fn redirect(&self, connect: &AnyConnectOptions) -> Result<(), sqlx::Error> {
+        self.renew(connect)?;
         self.shared.freshness.expire();
         self.further().iter().try_for_each(|it| it.redirect(connect))
     }

@@ -9,9 +9,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use sqlx::any::AnyConnectOptions;
-use sqlx::postgres::PgConnectOptions;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
+
+pub(crate) use self::postgres::{Host, Mode, Role, Server, Tls};
 
 /// The kind of a database. See [SQL for both](crate#sql-for-both) for the SQL that works on each
 /// kind.
@@ -42,57 +43,83 @@ impl fmt::Display for DatabaseKind {
 /// | `sqlite::memory:` | a database in memory with a single connection, which is lost when it is closed |
 /// | `postgres://user:password@host:5432/database` | a server |
 /// | `postgres://user:password@one:5432,two:5432/database` | the primary among [several servers](#several-hosts) |
-/// | `postgres:///database?host=/run/postgresql&user=user` | a server on this machine, by the directory of its socket |
+/// | `postgres://user@/database?host=/run/postgresql` | a server on this machine, by the directory of its socket |
+/// | `host=one user=user password='a b' dbname=database` | a server, in libpq's form with keywords |
 ///
-/// In a password, write characters with a special meaning in URLs (`%`, `?`, `#`, `@`, `/`) as
-/// `%25` and so on. After the `?`, a `+` means a space, and `%2B` a plus sign.
+/// In a password, write `%`, `/` and `?` as `%25`, `%2F` and `%3F`. After the `?`, a `+` means a
+/// space, except in `password`.
 ///
 /// **URLs of SQLAlchemy** differ. Its `sqlite:///shop.db` is `sqlite:shop.db` here, while
 /// `sqlite:///shop.db` here is the file `/shop.db`. Omit the name of a Python driver:
 /// `postgresql+asyncpg://` becomes `postgresql://`.
 ///
 /// # Options of a server
+/// The options mean [what they mean in libpq](https://www.postgresql.org/docs/current/libpq-connect.html).
+/// Its variables, such as `PGHOST` and `PGSSLMODE`, give those that the URL lacks.
+///
 /// | option | effect |
 /// |---|---|
 /// | `host`, `port`, `dbname`, `user`, `password` | override the part before the `?` |
-/// | `hostaddr` | an IP address instead of `host`. If both are given, the last one is used for the connection and for the certificate; libpq would connect to `hostaddr` and verify `host` |
-/// | `sslmode` | `disable`, `prefer` (also `allow`), `require`, `verify-ca`, `verify-full`: see below |
-/// | `sslrootcert` | a file with authorities in PEM, or `system` for those of the system, which needs `verify-full` |
-/// | `sslcert`, `sslkey` | files with the client's certificate and its key |
+/// | `hostaddr` | the IP address to dial; the certificate must still have the name in `host` |
+/// | `passfile` | the file with the password, if none is given; `~/.pgpass` by default. The pools notice a change within a second |
+/// | `sslmode`, `sslrootcert`, `sslcrl` | see [TLS](#tls-to-a-server) |
+/// | `sslcert`, `sslkey` | files with the client's certificate and its unencrypted key |
+/// | `sslcertmode` | `disable` sends no certificate |
+/// | `sslsni`, `ssl_min_protocol_version`, `ssl_max_protocol_version` | limit the handshake, which has TLS 1.2 or 1.3 |
+/// | `sslnegotiation` | `direct` raises `sslmode` to `require`; the handshake is the usual one |
 /// | `channel_binding` | `require` raises `sslmode` to `verify-full`, which protects against the same attack |
-/// | `application_name`, `options` | sent to the server, as in `options=-c search_path=shop` |
-/// | `statement-cache-capacity` | how many prepared statements a connection keeps; 100 by default |
-/// | `connect_timeout`, `target_session_attrs` | only with several hosts: see below |
+/// | `application_name`, `fallback_application_name`, `options` | sent to the server, as in `options=-c search_path=shop` |
+/// | `target_session_attrs`, `connect_timeout` | see [Several hosts](#several-hosts) |
 /// | `keepalives…`, `tcp_user_timeout` | none. [`DatabaseOptions`](crate::DatabaseOptions) has the time limits. The client sends no keepalive probes |
+/// | `load_balance_hosts` | none, because only one host can write |
+/// | `client_encoding` | none, because all text is UTF-8 |
 ///
-/// Other options are errors.
+/// These options of other clients are accepted too:
+///
+/// | option | effect |
+/// |---|---|
+/// | `schema` | the search path |
+/// | `ssl` | `true` raises `sslmode` to `require`, and `false` means `disable` |
+/// | `sslmode=no-verify` | encrypts, and checks no certificate |
+/// | `statement-cache-capacity` | how many prepared statements a connection keeps; 100 by default |
+/// | `pgbouncer`, `supa` | none, because Umbel detects a pooler itself |
+///
+/// An option that cannot be honoured is refused with the cause. Examples are `require_auth`,
+/// `requirepeer`, `service` and `gssencmode=require`.
 ///
 /// # Several hosts
 /// As in libpq, commas separate hosts, also in the form `?host=one,two&port=5432,5433`. The database uses
-/// the first host that can write. So `target_session_attrs` must be `read-write`, `primary` or absent.
-/// Each host has `connect_timeout` seconds to answer, or 2 if that is 0 or absent.
+/// the first address of these hosts that can write. With `target_session_attrs=read-write` or `primary`,
+/// it searches the addresses of a single host in the same way. Each address has `connect_timeout` seconds
+/// to answer. The default is 2, or 5 for a single host.
 ///
 /// One further connection checks the host twice a second, until the [`Database`](crate::Database) is closed
 /// or its last clone is dropped. If the host fails or becomes read-only, all pools move to the first one
 /// that can write. Put all hosts behind PgBouncer, or none.
 ///
+/// `target_session_attrs=read-only` and `standby` need a single host. They are checked when the
+/// database opens.
+///
 /// # TLS to a server
-/// `sslmode` comes from the URL, or from `PGSSLMODE` if the URL has none. The default is
-/// **`verify-full`**, and `prefer` for a server on this machine (a socket, `localhost`, or a
-/// loopback address).
+/// | `sslmode` | the server must have |
+/// |---|---|
+/// | `verify-full`, the default | a certificate for its host name, from a trusted authority |
+/// | `verify-ca` | any certificate from an authority in `sslrootcert` |
+/// | `require` | TLS; with `sslrootcert`, it means `verify-ca` |
+/// | `prefer` or `allow`, the default for this machine | nothing; TLS is used if it is offered |
+/// | `disable`, and each mode on a socket | nothing |
 ///
-/// Certificates are checked against Mozilla's authorities and those in `sslrootcert`, or in
-/// `PGSSLROOTCERT` if the URL has none. As in libpq, `require` checks no certificate unless one of
-/// these two is set; then it means `verify-ca`. That mode accepts a certificate for any host name,
-/// even one that a public authority issued to an attacker. So prefer `verify-full`.
+/// The trusted authorities are only those in the file `sslrootcert`, or those of the system for
+/// `sslrootcert=system`. Without that option they are Mozilla's. `sslcrl` is a file of revoked
+/// certificates. As in libpq, the files in `~/.postgresql` are the defaults, but its `root.crt` counts
+/// only if `sslmode` is set.
 ///
-/// If the URL has no password, it is taken from `PGPASSWORD`, then from the file that `PGPASSFILE`
-/// names, then from `~/.pgpass`.
+/// Each new connection reads the files, so they can be renewed while the program runs. The host name
+/// must be among the certificate's alternative names: its common name does not count.
 ///
-/// Leave `PGHOSTADDR` unset. Since 0.9.1, sqlx dials the address in that variable instead of the URL's
-/// host name, but the name still decides the default `sslmode`. So `localhost` could lead to another
-/// machine without verification. Opening a database by a host name logs a warning if the variable
-/// holds an IP address. Sockets and IP addresses in the URL are not affected.
+/// sqlx cannot limit its trust to a file. With any of these files, its connections therefore pass
+/// through a thread of Umbel, by a loopback port that admits only this process. A pool's
+/// `connect_options` name that port, and are valid for as long as the pool.
 ///
 /// # PgBouncer
 /// PgBouncer needs two settings:
@@ -131,17 +158,13 @@ pub struct DatabaseUrl {
 
 #[derive(Clone, PartialEq, Eq)]
 enum Location {
-    File {
-        path: PathBuf,
-        access: Access,
-    },
+    File { path: PathBuf, access: Access },
     Memory,
-    /// The URL for the driver, including the password.
-    Server(Box<::url::Url>),
+    Server(Box<Server>),
     Servers(Box<Hosts>),
 }
 
-/// The hosts of a URL that names several.
+/// The hosts among which the primary is searched.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Hosts {
     /// The URL of each single host, in order.
@@ -218,7 +241,7 @@ impl DatabaseUrl {
         }
     }
 
-    /// Returns the hosts, if there are several.
+    /// Returns the hosts, if the primary is searched among them.
     pub(crate) fn hosts(&self) -> Option<&Hosts> {
         let Location::Servers(hosts) = &self.location else { return None };
         Some(hosts)
@@ -236,21 +259,21 @@ impl DatabaseUrl {
         }
     }
 
-    /// Returns the option and the path of each file that a verified connection to a server needs.
-    pub(crate) fn tls_files(&self) -> Vec<(String, String)> {
-        if let Some(hosts) = self.hosts() {
-            return hosts.urls.iter().flat_map(Self::tls_files).collect();
-        }
-        let Location::Server(url) = &self.location else { return Vec::new() };
-        let pairs = || url.query_pairs().map(|(key, value)| (key.into_owned(), value.into_owned()));
-        if !pairs().any(|(key, value)| key == "sslmode" && value.starts_with("verify")) {
-            return Vec::new();
-        }
-        // The driver also accepts the certificate itself instead of a path.
-        let named = |(key, value): &(String, String)| {
-            matches!(&**key, "sslrootcert" | "sslcert" | "sslkey") && !value.contains("-----BEGIN")
-        };
-        pairs().filter(named).collect()
+    /// Returns the server, if the URL has a single one and no search for the primary.
+    pub(crate) fn server(&self) -> Option<&Server> {
+        let Location::Server(server) = &self.location else { return None };
+        Some(server)
+    }
+
+    pub(crate) fn servers(&self) -> Vec<&Server> {
+        let urls = self.hosts().map_or(std::slice::from_ref(self), |it| &it.urls);
+        urls.iter().filter_map(Self::server).collect()
+    }
+
+    /// Returns whether two URLs of single servers have the same host name and port.
+    pub(crate) fn has_host_of(&self, other: &Self) -> bool {
+        let both = self.server().zip(other.server());
+        both.is_some_and(|(a, b)| a.host.name == b.host.name && a.host.port() == b.host.port())
     }
 
     /// Returns the driver's options for a connection.
@@ -259,28 +282,15 @@ impl DatabaseUrl {
             Location::File { path, access } => sqlite::connect(path, *access),
             Location::Memory => "sqlite::memory:".parse(),
             Location::Servers(_) => unreachable!("a connection is made to one host of a list"),
-            Location::Server(url) => {
-                // In this mode sqlx asks for the default provider, and rustls panics if it has two to choose from.
-                if url.query_pairs().any(|(key, value)| key == "sslmode" && value == "verify-ca") {
-                    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-                }
-                sqlx::ConnectOptions::from_url(url)
-            }
+            Location::Server(server) => server.connect(),
         }
     }
 }
 
 /// Returns the names or addresses of the URL's servers, except those behind a Unix socket.
 pub fn network_hosts(url: &DatabaseUrl) -> Vec<String> {
-    match &url.location {
-        Location::File { .. } | Location::Memory => Vec::new(),
-        Location::Servers(hosts) => hosts.urls.iter().flat_map(network_hosts).collect(),
-        Location::Server(url) => {
-            let options = <PgConnectOptions as sqlx::ConnectOptions>::from_url(url).ok();
-            let options = options.filter(|it| it.get_socket().is_none());
-            Vec::from_iter(options.map(|it| it.get_host().to_owned()))
-        }
-    }
+    let hosts = url.servers().into_iter().map(|it| &it.host);
+    hosts.filter(|it| !it.is_socket()).map(Host::dialled).collect()
 }
 
 impl FromStr for DatabaseUrl {
@@ -288,18 +298,22 @@ impl FromStr for DatabaseUrl {
 
     fn from_str(text: &str) -> Result<Self, UrlError> {
         let text = text.trim();
+        let of_postgres = || {
+            let variable = |name: &str| std::env::var(name).ok();
+            postgres::parse(text, variable).map_err(|why| UrlError::Postgres { why })
+        };
+        if postgres::has_keywords(text) {
+            return of_postgres();
+        }
         let (scheme, rest) = text.split_once(':').ok_or(UrlError::NoScheme)?;
+        let is_scheme = scheme.len() <= SCHEME_BYTES_MAX
+            && scheme.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-.".contains(&it));
         match scheme.to_ascii_lowercase().as_str() {
             "sqlite" => sqlite::parse(rest).map_err(|why| UrlError::Sqlite { why }),
-            "postgres" | "postgresql" => {
-                let variable = |name: &str| std::env::var(name).ok();
-                postgres::parse(text, variable).map_err(|why| UrlError::Postgres { why })
-            }
+            "postgres" | "postgresql" => of_postgres(),
             // Without slashes after it, the "scheme" may be a user name, followed by a password.
-            _ if !rest.starts_with("//") || scheme.len() > SCHEME_BYTES_MAX => {
-                Err(UrlError::NoScheme)
-            }
-            _ => Err(UrlError::Scheme { scheme: scheme.escape_debug().to_string() }),
+            _ if !rest.starts_with("//") || !is_scheme => Err(UrlError::NoScheme),
+            _ => Err(UrlError::Scheme { scheme: scheme.to_owned() }),
         }
     }
 }

@@ -90,7 +90,7 @@ impl Manifests {
             let version = dependency.get("version").or(Some(dependency)).and_then(Value::as_str);
             // A program links one SQLite, so a caret would exclude most of the versions that sqlx accepts.
             let version =
-                version.filter(|it| (&**name, *it) != ("libsqlite3-sys", ">=0.30.1, <0.41"));
+                version.filter(|it| (&**name, *it) != ("libsqlite3-sys", ">=0.37, <0.41"));
             if version.is_some_and(|version| version.contains(['=', '~', '<', '*'])) {
                 violations.push(format!(
                     "[workspace.dependencies] {name} excludes versions that a program may need: \

@@ -7,6 +7,10 @@ use sqlx::any::AnyConnectOptions;
 
 use super::{Access, DatabaseUrl, Location};
 
+/// SQLite before 3.51.3 can corrupt a file that several connections write in WAL mode. The manifest
+/// demands a later one, but a feature for SQLCipher replaces it.
+const VERSION_MIN: i32 = 3_051_003;
+
 pub(super) fn parse(rest: &str) -> Result<DatabaseUrl, String> {
     let rest = rest.strip_prefix("//").unwrap_or(rest);
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -45,6 +49,10 @@ pub(super) fn file(path: PathBuf, access: Access) -> DatabaseUrl {
 }
 
 pub(super) fn connect(path: &Path, access: Access) -> Result<AnyConnectOptions, sqlx::Error> {
+    if libsqlite3_sys::SQLITE_VERSION_NUMBER < VERSION_MIN {
+        let why = "this program has a SQLite before 3.51.3, which can corrupt the file; update it";
+        return Err(sqlx::Error::Configuration(why.into()));
+    }
     let Some(path) = path.to_str() else {
         return Err(sqlx::Error::Configuration("the path is not UTF-8".into()));
     };

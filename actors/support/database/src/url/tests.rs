@@ -1,23 +1,28 @@
-use super::{Access, DatabaseKind, DatabaseUrl, Location, UrlError, postgres};
+use super::{Access, DatabaseKind, DatabaseUrl, Mode, Tls, UrlError, postgres};
 
 fn parse(text: &str) -> Result<DatabaseUrl, UrlError> {
     text.parse()
 }
 
+fn parse_in(text: &str, environment: &[(&str, &str)]) -> Result<DatabaseUrl, String> {
+    let all = [environment, &[("HOME", "/nowhere")]].concat();
+    postgres::parse(text, |name| all.iter().find(|it| it.0 == name).map(|it| it.1.to_owned()))
+}
+
 /// Returns the value of an option that the driver gets in this environment.
 fn given(text: &str, environment: &[(&str, &str)], key: &str) -> Option<String> {
-    let variable = |name: &str| {
-        environment.iter().find(|(it, _)| *it == name).map(|(_, value)| (*value).to_owned())
-    };
-    let url = postgres::parse(text, variable).expect(text);
-    let Location::Server(url) = url.location else { panic!("{text} is not the URL of a server") };
+    let url = parse_in(text, environment).expect(text).connect().unwrap().database_url;
     let values: Vec<_> = url.query_pairs().filter(|(it, _)| it == key).collect();
     assert!(values.len() < 2, "{values:?}");
     values.first().map(|(_, value)| value.to_string())
 }
 
-fn mode(text: &str) -> String {
-    given(text, &[], "sslmode").unwrap()
+fn tls(text: &str, environment: &[(&str, &str)]) -> Tls {
+    parse_in(text, environment).expect(text).server().unwrap().tls.clone()
+}
+
+fn mode(text: &str) -> &'static str {
+    tls(text, &[]).mode.name()
 }
 
 #[test]
@@ -62,14 +67,29 @@ fn an_invalid_option_is_refused_with_the_expected_form() {
         ("sqlite:a?cache=shared", "only option is mode"),
         ("sqlite::memory:?mode=ro", "takes no options"),
         ("postgres:shop", "must begin with postgres://"),
-        ("postgres:///shop", "needs a host"),
+        ("postgres://shop:/secret@host/shop", "%2F"),
+        ("postgres://shop:?secret@host/shop", "%3F"),
+        ("postgres://shop%3Asecret@host/shop", "must not be escaped"),
+        ("postgres://host/shop?user=shop;password=secret", "separators"),
+        ("postgres://host/shop?password=a&secret=b", "an option is unknown"),
+        ("postgres://host/shop?host=u:secret@host", "host must be a name"),
+        ("postgres://host/shop?password=a%00secret", "NUL"),
+        ("host=db password='secret", "not closed"),
+        ("host=db password=a secret", "single quotes"),
+        ("postgres://host/shop?sslmode=verify-ca", "needs sslrootcert"),
+        ("postgres://host/shop?sslcert=client.pem", "sslkey"),
+        ("postgres://host/shop?sslmode=disable&sslnegotiation=direct", "needs TLS"),
+        ("postgres://host/shop?ssl_max_protocol_version=TLSv1.1", "at least TLSv1.2"),
+        ("postgres://host/shop?require_auth=scram-sha-256", "use sslmode=verify-full"),
+        ("postgres://host/shop?service=shop", "file of services"),
+        ("postgres://a,b/shop?hostaddr=127.0.0.1", "one address for each host"),
         ("postgres://u:p@host:port/shop", "as in %2F"),
         ("postgres://host/shop?sslmode=maybe", "verify-full"),
         ("postgres://host/shop?sslmode=require&sslrootcert=system", "needs sslmode=verify-full"),
         ("postgres://host/shop?sslmode=allow&sslrootcert=system", "needs sslmode=verify-full"),
         ("postgres://host/shop?sslmode=disable&channel_binding=require", "needs TLS"),
-        ("postgres://host/shop?channel_binding=secret", "disable, prefer or require"),
-        ("postgres://host/shop?gssencmode=require", "unsupported option gssencmode"),
+        ("postgres://host/shop?channel_binding=secret", "disable, prefer, require"),
+        ("postgres://host/shop?gssencmode=require", "no GSSAPI"),
         ("postgres://host/shop?statement-cache-capacity=secret", "0 to 65535"),
         ("postgres://u:secret@a:5432,b:x/shop", "HOST:PORT,HOST:PORT"),
         ("postgres:///shop?password=secret&host=a,b&port=1,2,3", "one for each"),
@@ -111,10 +131,13 @@ fn a_remote_server_is_verified_unless_the_url_disables_it() {
     assert_eq!(mode("postgres://10.0.0.1/shop"), "verify-full");
     assert_eq!(mode("postgres://localhost/shop?host=10.0.0.1"), "verify-full");
     assert_eq!(mode("postgres://db.example.org/shop?sslmode=disable"), "disable");
-    for host in ["localhost", "127.0.0.1", "[::1]", "%2Frun%2Fpostgresql"] {
+    for host in ["localhost", "127.0.0.1", "[::1]"] {
         assert_eq!(mode(&format!("postgres://{host}/shop")), "prefer");
     }
-    assert_eq!(mode("postgres:///shop?host=/run/postgresql"), "prefer");
+    assert_eq!(mode("postgres://%2Frun%2Fpostgresql/shop"), "disable");
+    assert_eq!(mode("postgres:///shop?host=/run/postgresql&sslmode=require"), "disable");
+    let elsewhere = tls("postgres://localhost/shop", &[("PGHOSTADDR", "10.0.0.1")]);
+    assert_eq!(elsewhere.mode, Mode::VerifyFull);
 }
 
 #[test]
@@ -123,7 +146,12 @@ fn tls_options_work_as_in_libpq() {
         ("", &[("PGSSLMODE", "require")][..], "require"),
         ("", &[("PGSSLMODE", "allow")], "prefer"),
         ("", &[("PGSSLMODE", "")], "verify-full"),
-        ("sslmode=verify-ca", &[("PGSSLMODE", "disable")], "verify-ca"),
+        ("sslmode=require", &[("PGSSLMODE", "disable")], "require"),
+        ("ssl=true", &[], "verify-full"),
+        ("ssl=false", &[], "disable"),
+        ("ssl=true&sslmode=prefer&sslrootcert=ca.pem", &[], "verify-ca"),
+        ("sslmode=no-verify&sslrootcert=ca.pem", &[], "require"),
+        ("sslmode=prefer&sslnegotiation=direct", &[], "require"),
         ("sslmode=allow", &[], "prefer"),
         ("sslmode=", &[], "verify-full"),
         ("sslmode=require", &[], "require"),
@@ -135,22 +163,60 @@ fn tls_options_work_as_in_libpq() {
         ("sslmode=require&channel_binding=prefer", &[], "require"),
     ] {
         let url = format!("postgres://db.example.org/shop?{query}");
-        assert_eq!(given(&url, environment, "sslmode").as_deref(), Some(expected), "{query}");
+        assert_eq!(tls(&url, environment).mode.name(), expected, "{query}");
     }
     let near = given("postgres://localhost/shop", &[("PGSSLMODE", "require")], "sslmode");
     assert_eq!(near.as_deref(), Some("require"), "the variable also applies to local servers");
-    let wrong = postgres::parse("postgres://host/shop", |_| Some("maybe".into())).unwrap_err();
-    assert!(wrong.contains("PGSSLMODE"), "{wrong}");
+    for variable in ["PGSSLMODE", "PGREQUIREAUTH"] {
+        let wrong = parse_in("postgres://host/shop", &[(variable, "maybe")]).unwrap_err();
+        assert!(wrong.contains(variable), "{wrong}");
+    }
+}
+
+#[test]
+fn only_a_url_that_the_driver_cannot_honour_has_a_tunnel() {
+    for (query, needs_tunnel) in [
+        ("", false),
+        ("sslmode=require", false),
+        ("sslmode=prefer&sslrootcert=ca.pem", false),
+        ("sslmode=disable&sslcert=a&sslkey=b", false),
+        ("sslrootcert=ca.pem", true),
+        ("sslrootcert=system", true),
+        ("sslrootcert=ca.pem&sslmode=no-verify&channel_binding=require", true),
+        ("sslmode=prefer&sslcert=a&sslkey=b", true),
+        ("sslcrl=crl.pem", true),
+        ("sslsni=0", true),
+        ("ssl_min_protocol_version=TLSv1.3", true),
+    ] {
+        assert_eq!(tls(&format!("postgres://db/shop?{query}"), &[]).needs_tunnel, needs_tunnel);
+    }
+}
+
+#[test]
+fn each_form_of_libpq_gives_its_parts() {
+    for (text, password, shown) in [
+        ("postgres://u:k@a#b@db/shop", "k@a#b", "u@db/shop"),
+        ("postgres://u:100%@db:/shop", "100%", "u@db/shop"),
+        ("postgres://db/shop?user=u@tenant&password=a+b@c", "a+b@c", "u@tenant@db/shop"),
+        ("postgresql://u:p@/shop?host=/cloudsql/a:b:c", "p", "/shop?host=/cloudsql/a:b:c&user=u"),
+        (r"host = db  password='a \' b' user=u dbname=''", "a ' b", "u@db/"),
+        ("password=a://b host=db", "a://b", "db/"),
+    ] {
+        assert_eq!(given(text, &[], "password").as_deref(), Some(password), "{text}");
+        assert_eq!(parse(text).unwrap().to_string(), format!("postgres://{shown}"));
+    }
+    let host = given("postgres:///shop", &[], "host").unwrap();
+    assert_eq!(host.starts_with('/'), cfg!(unix), "{host}");
 }
 
 #[test]
 fn system_authorities_are_a_file_and_need_verify_full() {
     let url = "postgres://localhost/shop?sslrootcert=system";
-    let file = given(url, &[], "sslrootcert").unwrap();
+    let file = tls(url, &[]).authorities.unwrap();
     assert!(std::path::Path::new(&file).is_absolute(), "{file}");
     assert_eq!(mode(url), "verify-full");
     let by_environment = [("PGSSLROOTCERT", "system")];
-    assert_eq!(given("postgres://host/shop", &by_environment, "sslrootcert"), Some(file));
+    assert_eq!(tls("postgres://host/shop", &by_environment).authorities, Some(file));
 }
 
 #[test]
@@ -158,7 +224,7 @@ fn the_driver_gets_an_ipv6_address_without_brackets() {
     for (url, host, shown) in [
         ("postgres://[::1]/shop", "::1", "postgres://[::1]/shop"),
         ("postgres://[2001:db8::1]:5433/shop", "2001:db8::1", "postgres://[2001:db8::1]:5433/shop"),
-        ("postgres://host/shop?hostaddr=::1", "::1", "postgres://[::1]/shop"),
+        ("postgres:///shop?hostaddr=::1", "::1", "postgres://[::1]/shop"),
     ] {
         assert_eq!(given(url, &[], "host").as_deref(), Some(host));
         assert_eq!(parse(url).unwrap().to_string(), shown);
@@ -166,22 +232,21 @@ fn the_driver_gets_an_ipv6_address_without_brackets() {
 }
 
 #[test]
-fn the_driver_gets_the_same_address_to_dial_and_to_verify() {
-    for (url, host) in [
-        ("postgres://ignored/shop?hostaddr=10.0.0.1", "10.0.0.1"),
-        ("postgres:///shop?hostaddr=10.0.0.1", "10.0.0.1"),
-        ("postgres://ignored/shop?hostaddr=::1", "::1"),
+fn the_driver_dials_hostaddr_and_verifies_host() {
+    for (url, dialled, verified) in [
+        ("postgres://name/shop?hostaddr=10.0.0.1", Some("10.0.0.1"), "name"),
+        ("postgres:///shop?hostaddr=10.0.0.1", Some("10.0.0.1"), "10.0.0.1"),
+        ("postgres://10.0.0.1/shop", Some("10.0.0.1"), "10.0.0.1"),
+        ("postgres://name/shop", None, "name"),
     ] {
-        assert_eq!(given(url, &[], "hostaddr").as_deref(), Some(host), "{url}");
-        assert_eq!(given(url, &[], "host").as_deref(), Some(host), "{url}");
+        assert_eq!(given(url, &[], "hostaddr").as_deref(), dialled, "{url}");
+        assert_eq!(given(url, &[], "host").as_deref(), Some(verified), "{url}");
     }
-    assert_eq!(given("postgres://10.0.0.1/shop", &[], "hostaddr").as_deref(), Some("10.0.0.1"));
-    assert_eq!(given("postgres:///shop?hostaddr=10.0.0.1&host=name", &[], "hostaddr"), None);
 }
 
 #[test]
 fn options_without_an_effect_are_accepted_and_not_passed_to_the_driver() {
-    let url = "postgres://host/shop?connect_timeout=10&target_session_attrs=read-write&keepalives=1\
+    let url = "postgres://host/shop?connect_timeout=10&target_session_attrs=any&keepalives=1\
                &client_encoding=utf8&gssencmode=disable&statement-cache-capacity=0";
     for key in
         ["connect_timeout", "target_session_attrs", "keepalives", "client_encoding", "gssencmode"]

@@ -32,13 +32,13 @@ fn an_invalid_list_of_hosts_is_refused_with_the_expected_form() {
         ("u:secret@a,/shop", "empty entry"),
         ("u:secret@a:5432,b:x/shop", "HOST:PORT,HOST:PORT"),
         ("u:1,secret/x@a/shop", "%2F"),
-        ("u:1,secret#x@a/shop", "%2F"),
+        ("u:1,secret?x@a/shop", "%3F"),
         ("u:x@y,secret/z@a/shop", "%2F"),
         ("/shop?password=secret&host=a,b&port=1,2,3", "one for each"),
         ("a,b/shop?port=1,x", "1 to 65535"),
         ("/shop?hostaddr=a,b", "IP address"),
         ("a,b/shop?target_session_attrs=standby", "read-write"),
-        ("a,b/shop?connect_timeout=soon", "seconds"),
+        ("a,b/shop?connect_timeout=soon", "a number"),
         ("a,b/shop?passwd=secret", "unsupported option"),
     ] {
         let why = format!("postgres://{text}").parse::<DatabaseUrl>().expect_err(text).to_string();

@@ -1,18 +1,15 @@
-//! Tests of a PostgreSQL server that stops, hangs, or has to prove its identity. Each test has its
-//! own server.
+//! Tests of a PostgreSQL server that stops or hangs. Each test has its own server.
 
 use std::time::Duration;
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use tempfile::TempDir;
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{
     AcquireError, Database, DatabaseOptions, HealthError, MigrateError, Migration, OpenError,
 };
-use umbel_testkit::postgres::{PASSWORD, Server};
+use umbel_testkit::postgres::Server;
 use url::Url;
 
-use crate::support::log_of;
+use crate::support::access::{Authority, with};
 
 fn options(url: &Url) -> DatabaseOptions {
     let mut options = DatabaseOptions::new(url.as_str().parse().unwrap());
@@ -195,110 +192,9 @@ async fn a_program_with_nothing_to_migrate_can_use_a_replica() {
     replica.close().await.unwrap();
 }
 
-#[tokio::test]
-async fn a_missing_certificate_file_is_reported_at_once() {
-    let url = "postgres://localhost/shop?sslmode=require&sslrootcert=/nowhere/ca.pem";
-    let mut options = DatabaseOptions::new(url.parse().unwrap());
-    options.open_within = Duration::from_secs(3600);
-    let why = Database::open_with(options).await.unwrap_err();
-    assert!(matches!(&why, OpenError::Refused { .. }), "{why:?}");
-    assert!(why.to_string().contains("sslrootcert=/nowhere/ca.pem"), "{why}");
-}
-
-#[tokio::test]
-async fn an_address_in_the_environment_causes_a_warning_if_the_url_has_a_host_name() {
-    if std::env::var_os("PGHOSTADDR").is_none_or(|it| it != "127.0.0.1") {
-        let child = umbel_testkit::this_test().env("PGHOSTADDR", "127.0.0.1").output().unwrap();
-        let report = String::from_utf8_lossy(&child.stdout);
-        return assert!(report.contains("test result: ok. 1 passed;"), "{report}");
-    }
-    for (host, warns) in [("localhost", true), ("127.0.0.1", false), ("%2Fnowhere", false)] {
-        // The missing file ends the attempt before it dials.
-        let url = format!("postgres://{host}/shop?sslmode=require&sslrootcert=/nowhere/ca.pem");
-        let log = log_of(async { drop(refused(&url).await) }).await;
-        assert_eq!(log.contains("PGHOSTADDR"), warns, "{host}: {log}");
-    }
-}
-
-/// Returns an authority's certificate, and a certificate for `localhost` issued by it with its key,
-/// all in PEM.
-fn certificates() -> (String, String, String) {
-    let key = KeyPair::generate().unwrap();
-    let mut authority = CertificateParams::new(Vec::new()).unwrap();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(authority, key).unwrap();
-    let key = KeyPair::generate().unwrap();
-    let server = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
-    let certificate = server.signed_by(&key, &authority).unwrap();
-    (authority.pem(), certificate.pem(), key.serialize_pem())
-}
-
-fn with(url: &Url, options: &[(&str, &str)]) -> String {
-    let mut url = url.clone();
-    url.query_pairs_mut().extend_pairs(options);
-    url.into()
-}
-
-/// Returns the error of opening a database. Checks that it does not contain the password.
-async fn refused(url: &str) -> OpenError {
-    let why = Database::open(url).await.map(drop).expect_err(url);
-    let text = format!("{why} {why:?}");
-    assert!(!text.contains(PASSWORD) && !text.contains("p%40ss"), "{text}");
-    why
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn tls_certificates_and_passwords_are_verified() {
-    let (authority, certificate, key) = certificates();
-    let Some(server) = Server::start_with_tls(&certificate, &key) else { return };
-    let directory = TempDir::new().unwrap();
-    let trusted = directory.path().join("authority.pem");
-    std::fs::write(&trusted, &authority).unwrap();
-    let trusted = trusted.to_str().unwrap();
-    let verified = [("sslmode", "verify-full"), ("sslrootcert", trusted)];
-
-    let url = server.url_by_tcp("localhost");
-    let database = Database::open(&with(&url, &verified)).await.unwrap();
-    let tls = "SELECT version FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
-    let tls = sqlx::query_scalar::<_, String>(tls).fetch_one(database.pool()).await.unwrap();
-    assert_eq!(tls, "TLSv1.3");
-    database.close().await.unwrap();
-
-    // An unknown authority, and a host name that is not in the certificate.
-    let unknown = refused(&with(&url, &[("sslmode", "verify-full")])).await;
-    assert!(matches!(&unknown, OpenError::Untrusted { .. }), "{unknown:?}");
-    assert!(unknown.to_string().contains("sslrootcert=FILE"), "{unknown}");
-    let elsewhere = refused(&with(&server.url_by_tcp("127.0.0.1"), &verified)).await;
-    assert!(matches!(&elsewhere, OpenError::Untrusted { .. }), "{elsewhere:?}");
-
-    // The last of `host` and `hostaddr` is both dialled and verified.
-    let verified_url = with(&url, &verified).parse().unwrap();
-    let address = refused(&with(&verified_url, &[("hostaddr", "127.0.0.1")])).await;
-    assert!(matches!(&address, OpenError::Untrusted { .. }), "{address:?}");
-    let name = with(&verified_url, &[("hostaddr", "127.0.0.2"), ("host", "localhost")]);
-    Database::open(&name).await.unwrap().close().await.unwrap();
-
-    // As in libpq, `require` verifies the authority if one is given, but never the host name.
-    let by_address = server.url_by_tcp("127.0.0.1");
-    let required = with(&by_address, &[("sslmode", "require"), ("sslrootcert", trusted)]);
-    Database::open(&required).await.unwrap().close().await.unwrap();
-    let other = directory.path().join("other.pem");
-    std::fs::write(&other, certificates().0).unwrap();
-    let other = [("sslmode", "require"), ("sslrootcert", other.to_str().unwrap())];
-    let why = refused(&with(&url, &other)).await;
-    assert!(matches!(&why, OpenError::Untrusted { .. }), "{why:?}");
-
-    let mut wrong = url.clone();
-    wrong.set_password(Some("p@ss/word!")).unwrap();
-    let wrong = refused(&with(&wrong, &verified)).await;
-    assert!(matches!(&wrong, OpenError::Refused { .. }), "{wrong:?}");
-    assert!(wrong.to_string().contains("password authentication failed"), "{wrong}");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_server_probes_an_idle_client_within_a_minute_unless_it_has_other_settings() {
-    let (_, certificate, key) = certificates();
-    let Some(server) = Server::start_with_tls(&certificate, &key) else { return };
+    let Some(server) = Authority::new().server() else { return };
     let probes = "SELECT concat_ws(' ', current_setting('tcp_keepalives_idle'),
         current_setting('tcp_keepalives_interval'), current_setting('tcp_keepalives_count'))";
     for (options, wanted) in [("", "30 10 3"), ("-c tcp_keepalives_idle=99", "99 10 3")] {

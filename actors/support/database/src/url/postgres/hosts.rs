@@ -1,99 +1,139 @@
-//! Lists of hosts, as libpq reads them: `postgres://a:5432,b:5433/shop`, or `?host=a,b&port=5432,5433`.
+//! The hosts of a URL, as libpq reads them: `host=a,b`, `hostaddr=10.0.0.1,10.0.0.2` and `port=5432,5433`.
 
-use std::time::Duration;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::num::NonZeroU16;
+use std::path::Path;
 
-use ::url::Url;
-use percent_encoding::percent_decode_str;
+use super::options::Options;
+use super::syntax::ESCAPE;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+const DEFAULT_PORT: u16 = 5432;
 
-const INVALID: &str = "write several hosts as HOST:PORT,HOST:PORT; in a password, escape characters other \
-                       than letters and digits, as in %2F";
-
-/// A URL with a list of hosts.
-pub(super) struct List {
-    /// The same URL for each single host.
-    pub(super) urls: Vec<Url>,
-    /// The URL without the password, for display.
-    pub(super) shown: String,
-    pub(super) connect_within: Duration,
+/// The place of a server.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Host {
+    /// A name, an IP address, or the directory of a socket. A certificate must have it.
+    pub(crate) name: String,
+    /// The address that is dialled instead of the name.
+    pub(crate) address: Option<IpAddr>,
+    port: Option<NonZeroU16>,
 }
 
-impl List {
-    /// Reads the part of a URL after `://`. Returns `None` if it has no list.
-    pub(super) fn read(rest: &str) -> Result<Option<Self>, String> {
-        let (authority, tail) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        let (user, addresses) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
-        // The option `host` overrides this name.
-        let Ok(base) = Url::parse(&format!("postgres://{user}localhost{tail}")) else {
-            return Ok(None);
+impl Host {
+    /// Returns the hosts in the options. There is at least one.
+    pub(super) fn list(options: &Options) -> Result<Vec<Self>, String> {
+        let list = |name| -> Vec<&str> {
+            options.get(name).into_iter().flat_map(|it| it.split(',')).map(str::trim).collect()
         };
-        let (of_hosts, others): (Vec<_>, Vec<_>) =
-            base.query_pairs().partition(|(key, _)| matches!(&**key, "host" | "hostaddr" | "port"));
-        if !addresses.contains(',') && !of_hosts.iter().any(|(_, value)| value.contains(',')) {
-            return Ok(None);
+        let (names, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+        if !names.is_empty() && !addresses.is_empty() && names.len() != addresses.len() {
+            return Err(options.invalid("hostaddr", "one address for each host"));
         }
-        // The addresses are then a part of a password.
-        let has_later_user =
-            base.path().contains('@') || base.fragment().is_some_and(|it| it.contains('@'));
-        if addresses.contains(',') && has_later_user {
-            return Err(INVALID.into());
-        }
-        let (mut hosts, mut ports): (Vec<_>, Vec<_>) =
-            addresses.split(',').map(address).collect::<Option<_>>().ok_or(INVALID)?;
-        let mut host_key = "host";
-        for (key, value) in of_hosts.iter().filter(|(_, value)| !value.is_empty()) {
-            let values = value.split(',').map(|it| it.trim().to_owned()).collect();
-            if key == "port" {
-                ports = values;
-            } else {
-                hosts = values;
-                host_key = key;
-            }
-        }
-        if hosts.iter().any(String::is_empty) {
-            return Err("the list of hosts has an empty entry".into());
-        }
-        if ports.len() != 1 && ports.len() != hosts.len() {
+        let count = names.len().max(addresses.len()).max(1);
+        if ports.len() > 1 && ports.len() != count {
             return Err("name one port for all hosts, or one for each".into());
         }
-        let option = |name: &str| {
-            let found = others.iter().rfind(|(key, value)| key == name && !value.is_empty());
-            found.map(|(_, value)| &**value)
+        let host = |index: usize| {
+            let address = addresses.get(index).filter(|it| !it.is_empty()).map(|it| it.parse());
+            let address: Option<IpAddr> =
+                address.transpose().map_err(|_| options.invalid("hostaddr", "an IP address"))?;
+            let port = ports.get(index).or(ports.first()).filter(|it| !it.is_empty());
+            let port = port.map(|it| it.parse()).transpose();
+            let port = port.map_err(|_| options.invalid("port", "a number from 1 to 65535"))?;
+            let name = match (names.get(index).copied().unwrap_or_default(), address) {
+                (name, Some(address)) if name.is_empty() || name.starts_with('/') => {
+                    address.to_string()
+                }
+                ("", None) if count > 1 => {
+                    return Err("the list of hosts has an empty entry".to_owned());
+                }
+                ("", None) => default_name().to_owned(),
+                (name, _) => name.trim_prefix('[').trim_suffix(']').to_owned(),
+            };
+            if !is_name(&name) {
+                let expected = "a name, an IP address or the directory of a socket";
+                return Err(format!("{}; {ESCAPE}", options.invalid("host", expected)));
+            }
+            Ok(Self { address: address.or(name.parse().ok()), name, port })
         };
-        if !matches!(option("target_session_attrs"), None | Some("read-write" | "primary")) {
-            return Err("with several hosts, target_session_attrs must be read-write or primary; \
-                        give a standby a URL of its own"
-                .into());
+        (0..count).map(host).collect()
+    }
+
+    /// Returns the host with this address and port.
+    pub(crate) fn at(socket: SocketAddr) -> Self {
+        let (address, port) = (socket.ip(), NonZeroU16::new(socket.port()));
+        Self { name: address.to_string(), address: Some(address), port }
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.port.map_or(DEFAULT_PORT, NonZeroU16::get)
+    }
+
+    pub(crate) fn is_socket(&self) -> bool {
+        self.name.starts_with('/')
+    }
+
+    /// Returns the address that is dialled, or else the name.
+    pub(crate) fn dialled(&self) -> String {
+        self.address.map_or_else(|| self.name.clone(), |it| it.to_string())
+    }
+
+    /// Returns whether the server is on this machine.
+    pub(super) fn is_local(&self) -> bool {
+        match self.address {
+            Some(address) => address.is_loopback(),
+            None => self.is_socket() || self.name.eq_ignore_ascii_case("localhost"),
         }
-        let connect_within = match option("connect_timeout").map(str::parse::<u16>) {
-            None | Some(Ok(0)) => CONNECT_WITHIN,
-            Some(Ok(seconds)) => Duration::from_secs(seconds.into()),
-            Some(Err(_)) => return Err("connect_timeout must be a number of seconds".into()),
-        };
-        let mut urls = Vec::new();
-        let mut names = Vec::new();
-        for (host, port) in hosts.iter().zip(ports.iter().cycle()) {
-            let mut url = base.clone();
-            let own = [(host_key, host), ("port", port)];
-            url.query_pairs_mut().clear().extend_pairs(&others).extend_pairs(own);
-            urls.push(url);
-            let host =
-                if host.contains(':') { format!("[{host}]") } else { host.replace('/', "%2F") };
-            names.push(if port.is_empty() { host } else { format!("{host}:{port}") });
-        }
-        let user = option("user").unwrap_or(base.username());
-        let at = if user.is_empty() { "" } else { "@" };
-        let database = option("dbname").unwrap_or(base.path().trim_start_matches('/'));
-        let shown = format!("postgres://{user}{at}{}/{database}", names.join(","));
-        Ok(Some(Self { urls, shown: shown.escape_debug().to_string(), connect_within }))
     }
 }
 
-/// Returns the host and the port of an address. Either can be empty.
-fn address(text: &str) -> Option<(String, String)> {
-    let url = Url::parse(&format!("postgres://{text}/")).ok()?;
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    let port = url.port().map(|it| it.to_string()).unwrap_or_default();
-    Some((percent_decode_str(host).decode_utf8().ok()?.into_owned(), port))
+/// Returns the host of a URL that names none. libpq's packages differ in this directory.
+fn default_name() -> &'static str {
+    const OF_LINUX_PACKAGES: &str = "/var/run/postgresql";
+    if cfg!(not(unix)) {
+        "localhost"
+    } else if Path::new(OF_LINUX_PACKAGES).is_dir() {
+        OF_LINUX_PACKAGES
+    } else {
+        "/tmp"
+    }
+}
+
+fn is_name(name: &str) -> bool {
+    let is_plain = |it: &str| it.chars().all(|it| it.is_alphanumeric() || "._-".contains(it));
+    // An address of IPv6 can name an interface.
+    let (address, interface) = name.split_once('%').unwrap_or((name, ""));
+    name.starts_with('/')
+        || (is_plain(name) && !name.is_empty())
+        || (address.parse::<Ipv6Addr>().is_ok() && is_plain(interface))
+}
+
+/// Returns the URL of a database on these hosts, for display.
+pub(super) fn show(hosts: &[Host], user: Option<&str>, database: Option<&str>) -> String {
+    let database = database.unwrap_or_default();
+    let shown = if let [host] = hosts
+        && host.is_socket()
+    {
+        let port = host.port.map(|port| format!("&port={port}")).unwrap_or_default();
+        let user = user.map(|user| format!("&user={user}")).unwrap_or_default();
+        format!("postgres:///{database}?host={}{port}{user}", host.name)
+    } else {
+        let user = user.map(|user| format!("{user}@")).unwrap_or_default();
+        let addresses: Vec<_> = hosts.iter().map(show_address).collect();
+        let further = match hosts {
+            [host] if host.dialled() != host.name => format!("?hostaddr={}", host.dialled()),
+            _ => String::new(),
+        };
+        format!("postgres://{user}{}/{database}{further}", addresses.join(","))
+    };
+    shown.escape_debug().to_string()
+}
+
+fn show_address(host: &Host) -> String {
+    let port = host.port.map(|port| format!(":{port}")).unwrap_or_default();
+    if host.name.contains(':') && !host.is_socket() {
+        format!("[{}]{port}", host.name)
+    } else {
+        format!("{}{port}", host.name.replace('/', "%2F"))
+    }
 }

@@ -1,174 +1,195 @@
-//! Options in the URL of a PostgreSQL database: those of
-//! [libpq](https://www.postgresql.org/docs/current/libpq-connect.html), and one of the driver.
+//! Options of a PostgreSQL database: those of
+//! [libpq](https://www.postgresql.org/docs/current/libpq-connect.html), and some of other clients.
 
-use std::borrow::Cow;
-use std::net::IpAddr;
-use std::num::NonZeroU16;
+use std::collections::BTreeMap;
 
-/// Options that the driver supports.
-const DRIVERS: &[&str] = &[
-    "application_name",
-    "dbname",
-    "host",
-    "hostaddr",
-    "options",
-    "password",
-    "port",
-    "sslcert",
-    "sslkey",
-    "sslmode",
-    "sslrootcert",
-    "statement-cache-capacity",
-    "user",
+use super::syntax::{ESCAPE, Pairs};
+
+/// The options that are read, each with the variable that gives its default.
+const READ: &[(&str, Option<&str>)] = &[
+    ("application_name", Some("PGAPPNAME")),
+    ("channel_binding", Some("PGCHANNELBINDING")),
+    ("connect_timeout", Some("PGCONNECT_TIMEOUT")),
+    ("dbname", Some("PGDATABASE")),
+    ("fallback_application_name", None),
+    ("gssencmode", Some("PGGSSENCMODE")),
+    ("host", Some("PGHOST")),
+    ("hostaddr", Some("PGHOSTADDR")),
+    // The driver reads `PGOPTIONS` itself.
+    ("options", None),
+    ("passfile", Some("PGPASSFILE")),
+    ("password", Some("PGPASSWORD")),
+    ("pgbouncer", None),
+    ("port", Some("PGPORT")),
+    ("schema", None),
+    ("ssl", None),
+    ("ssl_max_protocol_version", Some("PGSSLMAXPROTOCOLVERSION")),
+    ("ssl_min_protocol_version", Some("PGSSLMINPROTOCOLVERSION")),
+    ("sslcert", Some("PGSSLCERT")),
+    ("sslcertmode", Some("PGSSLCERTMODE")),
+    ("sslcrl", Some("PGSSLCRL")),
+    ("sslkey", Some("PGSSLKEY")),
+    ("sslmode", Some("PGSSLMODE")),
+    ("sslnegotiation", Some("PGSSLNEGOTIATION")),
+    ("sslrootcert", Some("PGSSLROOTCERT")),
+    ("sslsni", Some("PGSSLSNI")),
+    ("statement-cache-capacity", None),
+    ("target_session_attrs", Some("PGTARGETSESSIONATTRS")),
+    ("user", Some("PGUSER")),
 ];
 
-/// Options that are accepted, but have no effect on a connection.
+/// The options without which a connection is as safe, and leads to the same data.
 const WITHOUT_EFFECT: &[&str] = &[
-    "connect_timeout",
+    "client_encoding",
+    "gssdelegation",
+    "gsslib",
     "keepalives",
     "keepalives_count",
     "keepalives_idle",
     "keepalives_interval",
-    "target_session_attrs",
+    "krbsrvname",
+    "load_balance_hosts",
+    "max_protocol_version",
+    "sslcompression",
+    "sslkeylogfile",
+    // An encrypted key has an error of its own.
+    "sslpassword",
+    "supa",
     "tcp_user_timeout",
+    "uselibpqcompat",
 ];
 
-const MODES: &[&str] = &["disable", "allow", "prefer", "require", "verify-ca", "verify-full"];
+/// The options that cannot be honoured, each with its variable and the cause.
+const REFUSED: &[(&str, Option<&str>, &str)] = &[
+    ("connection_limit", None, "set `connections_max` instead"),
+    ("min_protocol_version", None, "the driver speaks version 3.0"),
+    ("oauth_client_id", None, "the driver has no OAuth; give the token as the password"),
+    ("oauth_issuer", None, "the driver has no OAuth; give the token as the password"),
+    ("pool_timeout", None, "set `acquire_within` instead"),
+    ("replication", None, "a connection for replication runs no prepared statements"),
+    (
+        "require_auth",
+        Some("PGREQUIREAUTH"),
+        "the driver answers each method that a server asks for; remove it, and use \
+         sslmode=verify-full, so that only your server can ask",
+    ),
+    (
+        "requirepeer",
+        Some("PGREQUIREPEER"),
+        "the driver cannot check the server's user; remove it, and let only that user write to \
+         the directory of the socket",
+    ),
+    ("service", None, "no file of services is read; write its options into the URL"),
+    ("sslcrldir", Some("PGSSLCRLDIR"), "join the lists in one file, and name it by sslcrl"),
+];
 
-/// Options for the driver, in order. If an option occurs twice, the last one is used.
-pub(super) struct Options {
-    pairs: Vec<(String, String)>,
-    /// True if the URL has `channel_binding=require`.
-    has_channel_binding: bool,
+/// The options whose values are secret. An unescaped one can look like further options.
+const SECRET: &[&str] = &["password", "sslkey", "sslpassword"];
+
+/// The options of a URL, with the defaults from the environment. No value is empty.
+pub(super) struct Options(BTreeMap<&'static str, Value>);
+
+struct Value {
+    text: String,
+    /// The variable that gave the value.
+    variable: Option<&'static str>,
 }
 
 impl Options {
-    pub(super) fn read<'a>(
-        pairs: impl Iterator<Item = (Cow<'a, str>, Cow<'a, str>)>,
+    /// Checks the names of options. If one occurs twice, the last one is used.
+    pub(super) fn read(
+        pairs: &Pairs,
+        variable: &impl Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
-        let mut options = Self { pairs: Vec::new(), has_channel_binding: false };
-        for (key, value) in pairs {
-            match &*key {
-                "channel_binding" => match &*value {
-                    "require" => options.has_channel_binding = true,
-                    "" | "disable" | "prefer" => {}
-                    _ => return Err("channel_binding must be disable, prefer or require".into()),
-                },
-                // These two are accepted if they ask for what the driver does anyway.
-                "client_encoding" if is_utf8(&value) => {}
-                "gssencmode" if *value != *"require" => {}
-                key if WITHOUT_EFFECT.contains(&key) => {}
-                // The driver would ignore an unknown option, and log its value, which may be a
-                // password.
-                key if !DRIVERS.contains(&key) => {
-                    return Err(format!(
-                        "unsupported option {}: use one of {}, channel_binding, {}",
-                        key.escape_debug(),
-                        DRIVERS.join(", "),
-                        WITHOUT_EFFECT.join(", ")
-                    ));
-                }
-                // With 0 the driver prepares each statement again, and never releases one.
-                "statement-cache-capacity" if *value == *"0" => options.set(&key, "1"),
-                // An empty value counts as unset.
-                _ if value.is_empty() => {}
-                key => {
-                    check(key, &value)?;
-                    // sqlx 0.9.0 treats `hostaddr` as `host`; 0.9.1 dials it, but verifies `host`.
-                    let key = if key == "hostaddr" { "host" } else { key };
-                    options.pairs.push((key.to_owned(), value.into_owned()));
-                }
+        let mut options = Self(BTreeMap::new());
+        for (index, (name, text)) in pairs.iter().enumerate() {
+            if !is_known(name) {
+                return Err(unknown(pairs, index));
+            }
+            if text.contains('\0') {
+                return Err(format!("{name} has the character NUL"));
+            }
+            if !SECRET.contains(&&**name) && has_password(text) {
+                return Err(format!(
+                    "{name} seems to contain the password; check the separators before it"
+                ));
+            }
+            if text.is_empty() {
+                continue;
+            }
+            if let Some((_, _, cause)) = REFUSED.iter().find(|it| it.0 == name) {
+                return Err(format!("{name} is not supported: {cause}"));
+            }
+            let Some(&(name, _)) = READ.iter().find(|it| it.0 == name) else { continue };
+            let text = match options.get(name) {
+                Some(earlier) if name == "options" => format!("{earlier} {text}"),
+                _ => text.clone(),
+            };
+            options.0.insert(name, Value { text, variable: None });
+        }
+        for &(_, name, cause) in REFUSED {
+            if let Some(name) = name.filter(|it| variable(it).is_some()) {
+                return Err(format!("the variable {name} is not supported: {cause}"));
+            }
+        }
+        for &(name, default) in READ {
+            if let Some(text) = default.and_then(variable) {
+                options.0.entry(name).or_insert(Value { text, variable: default });
             }
         }
         Ok(options)
     }
 
-    /// Returns the value of the last option with this name.
-    pub(super) fn last(&self, key: &str) -> Option<String> {
-        let found = self.pairs.iter().rfind(|(it, _)| it == key);
-        found.map(|(_, value)| value.clone())
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(|it| &*it.text)
     }
 
-    pub(super) fn set(&mut self, key: &str, value: &str) {
-        self.pairs.retain(|(it, _)| it != key);
-        self.pairs.push((key.to_owned(), value.to_owned()));
-    }
-
-    pub(super) fn pairs(&self) -> &[(String, String)] {
-        &self.pairs
-    }
-
-    /// Decides how to verify the server. `is_local` is true for a server on this machine.
-    pub(super) fn resolve_tls(
-        &mut self,
-        is_local: bool,
-        environment: impl Fn(&str) -> Option<String>,
-    ) -> Result<(), String> {
-        let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
-        let authorities = self.last("sslrootcert").or_else(|| variable("PGSSLROOTCERT"));
-        let requested = match (self.last("sslmode"), variable("PGSSLMODE")) {
-            (None, Some(mode)) => {
-                check("sslmode", &mode).map_err(|why| format!("in PGSSLMODE, {why}"))?;
-                Some(mode)
+    /// Returns the value of an option that has a choice of values.
+    pub(super) fn one_of(&self, name: &str, values: &[&str]) -> Result<Option<&str>, String> {
+        match self.get(name) {
+            Some(value) if !values.contains(&value) => {
+                Err(self.invalid(name, &format!("one of {}", values.join(", "))))
             }
-            (mode, _) => mode,
-        };
-        let system = authorities.as_deref() == Some("system");
-        let mode = match requested.as_deref() {
-            None if system || !is_local => "verify-full",
-            Some(mode) if system && mode != "verify-full" => {
-                return Err("sslrootcert=system needs sslmode=verify-full".into());
-            }
-            // The driver would treat `allow` like `disable`.
-            None | Some("allow") => "prefer",
-            Some("require") if authorities.is_some() => "verify-ca",
-            Some(mode) => mode,
-        };
-        // The driver does not support channel binding. Verifying the server's name protects against
-        // the same attack.
-        let mode = match mode {
-            "disable" if self.has_channel_binding => {
-                return Err("channel_binding=require needs TLS: remove sslmode=disable".into());
-            }
-            _ if self.has_channel_binding => "verify-full",
-            mode => mode,
-        };
-        let mode = mode.to_owned();
-        if system {
-            let file = openssl_probe::probe().cert_file;
-            let file = file.as_deref().and_then(|file| file.to_str()).ok_or(
-                "sslrootcert=system found no file of certificate authorities: name one, \
-                 for example by SSL_CERT_FILE",
-            )?;
-            self.set("sslrootcert", file);
-        } else if let Some(file) = authorities.filter(|_| mode.starts_with("verify")) {
-            // Set here even if it comes from the environment, so that the file is checked before
-            // the first connection.
-            self.set("sslrootcert", &file);
+            value => Ok(value),
         }
-        self.set("sslmode", &mode);
-        Ok(())
+    }
+
+    /// Returns the value of an option that is a number.
+    pub(super) fn number(&self, name: &str) -> Result<Option<u16>, String> {
+        let number = self.get(name).map(str::parse).transpose();
+        number.map_err(|_| self.invalid(name, "a number from 0 to 65535"))
+    }
+
+    /// Returns the error for an option whose value does not have the form `expected`.
+    pub(super) fn invalid(&self, name: &str, expected: &str) -> String {
+        let variable = self.0.get(name).and_then(|it| it.variable);
+        format!("{} must be {expected}", variable.unwrap_or(name))
     }
 }
 
-fn is_utf8(encoding: &str) -> bool {
-    ["", "auto", "utf8", "utf-8"].iter().any(|it| encoding.eq_ignore_ascii_case(it))
+pub(super) fn is_known(name: &str) -> bool {
+    READ.iter().any(|it| it.0 == name)
+        || WITHOUT_EFFECT.contains(&name)
+        || REFUSED.iter().any(|it| it.0 == name)
 }
 
-fn check(key: &str, value: &str) -> Result<(), String> {
-    match key {
-        "sslmode" if !MODES.contains(&value) => {
-            Err(format!("sslmode must be one of {}", MODES.join(", ")))
-        }
-        "port" if value.parse::<NonZeroU16>().is_err() => {
-            Err("port must be a number from 1 to 65535".into())
-        }
-        "hostaddr" if value.parse::<IpAddr>().is_err() => {
-            Err("hostaddr must be an IP address".into())
-        }
-        "statement-cache-capacity" if value.parse::<u16>().is_err() => {
-            Err("statement-cache-capacity must be a number from 0 to 65535".into())
-        }
-        _ => Ok(()),
+/// Returns the error for an unknown option. It has the name only if that cannot be a part of a secret.
+fn unknown(pairs: &Pairs, index: usize) -> String {
+    let (before, from_here) = pairs.split_at(index);
+    let name = &from_here[0].0;
+    let follows_secret = before.last().is_some_and(|(name, _)| SECRET.contains(&&**name));
+    let precedes_host = from_here.iter().any(|it| it.0.contains('@') || it.1.contains('@'));
+    let is_word = name.bytes().all(|it| it.is_ascii_alphabetic() || b"_-".contains(&it));
+    if follows_secret || precedes_host || !is_word || SECRET.iter().any(|it| name.contains(it)) {
+        return format!("an option is unknown; {ESCAPE}");
     }
+    format!("unsupported option {name}: use those of libpq, such as sslmode or options")
+}
+
+/// Returns whether a value has taken in a password, because a separator is lost or wrong.
+fn has_password(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    // `-c shop.password=` and `-c shop.mail_password=` are settings of the session.
+    let is_option = |(at, _): (usize, &str)| !text[..at].ends_with(['.', '_']);
+    text.match_indices("password=").any(is_option) || text.contains("://") && text.contains('@')
 }

@@ -1,5 +1,6 @@
 //! Databases for tests: a SQLite file, or a separate database on a PostgreSQL server.
 
+pub(crate) mod access;
 pub(crate) mod routes;
 
 use std::io::{BufRead, BufReader};
