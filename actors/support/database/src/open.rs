@@ -76,8 +76,9 @@ fn advice_on_trust(url: &DatabaseUrl) -> &'static str {
         "only the authorities in `sslrootcert` are trusted, and the certificates must have version 3 of \
          X.509; `verify-full` also needs the host name among their alternative names"
     } else {
-        "a remote server needs a certificate for its host name, from a public authority or from one that \
-         `sslrootcert=FILE` names; in a trusted network, use `sslmode=disable`"
+        "a server's certificate must have version 3 of X.509; a remote server needs one for its host name, \
+         from a public authority or from one that `sslrootcert=FILE` names; in a trusted network, use \
+         `sslmode=disable`"
     }
 }
 

@@ -115,7 +115,8 @@ impl fmt::Display for DatabaseKind {
 /// only if `sslmode` is set.
 ///
 /// Each new connection reads the files, so they can be renewed while the program runs. The host name
-/// must be among the certificate's alternative names: its common name does not count.
+/// must be among the certificate's alternative names: its common name does not count. Certificates of
+/// version 1 are refused in each mode.
 ///
 /// sqlx cannot limit its trust to a file. With any of these files, its connections therefore pass
 /// through a thread of Umbel, by a loopback port that admits only this process. A pool's

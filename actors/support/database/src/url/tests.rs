@@ -69,6 +69,7 @@ fn an_invalid_option_is_refused_with_the_expected_form() {
         ("postgres:shop", "must begin with postgres://"),
         ("postgres://shop:/secret@host/shop", "%2F"),
         ("postgres://shop:?secret@host/shop", "%3F"),
+        ("postgres://shop:]/secret?host=/run", "a port is no number"),
         ("postgres://shop%3Asecret@host/shop", "must not be escaped"),
         ("postgres://host/shop?user=shop;password=secret", "separators"),
         ("postgres://host/shop?password=a&secret=b", "an option is unknown"),

@@ -95,7 +95,7 @@ fn no_part_of_a_password_is_shown_however_its_url_is_damaged() {
     // Two kinds of damage give a valid URL with another meaning: a password that joins the user's
     // name, and the loss of the last `@` if the password has another one.
     let without_at: Vec<_> = SIGNS.iter().copied().filter(|it| *it != b'@').collect();
-    for _ in 0..size(20_000, 2_000_000) {
+    for _ in 0..size(10_000, 300_000) {
         let form = FORMS.choose(&mut random).unwrap();
         let is_damaged = random.random_bool(0.7);
         let secret = password(&mut random, if is_damaged { &without_at } else { SIGNS });

@@ -27,10 +27,8 @@ pub(super) fn read_url(text: &str) -> Result<Pairs, String> {
     let mut hosts = Vec::new();
     let mut ports = Vec::new();
     for address in addresses.split(',') {
-        let (host, port) = match address.rsplit_once(':') {
-            Some((host, port)) if !port.contains(']') => (host, Some(port)),
-            _ => (address, None),
-        };
+        let separator = if address.starts_with('[') { "]:" } else { ":" };
+        let (host, port) = address.split_once(separator).unzip();
         // Without a login, the "port" may be the beginning of a password.
         let is_port = |it: &str| it.parse::<u16>().is_ok() || (it.is_empty() && !login.is_empty());
         if !port.is_none_or(is_port) {
@@ -38,7 +36,7 @@ pub(super) fn read_url(text: &str) -> Result<Pairs, String> {
                 "a port is no number; write HOST:PORT, or HOST:PORT,HOST:PORT; {ESCAPE}"
             ));
         }
-        hosts.push(decode(host)?);
+        hosts.push(decode(host.unwrap_or(address))?);
         ports.push(port.unwrap_or_default());
     }
     let mut pairs = vec![
