@@ -9,6 +9,7 @@ mod prepared;
 mod processes;
 mod rebuild;
 mod returns;
+mod scripts;
 mod secrets;
 mod server;
 mod silence;

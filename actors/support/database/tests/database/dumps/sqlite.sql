@@ -1,0 +1,32 @@
+/* WARNING: Script requires that SQLITE_DBCONFIG_DEFENSIVE be disabled */
+PRAGMA foreign_keys=OFF;
+BEGIN TRANSACTION;
+CREATE TABLE sale (item INTEGER REFERENCES item);
+INSERT INTO sale VALUES(1);
+CREATE TABLE item (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL, note TEXT);
+INSERT INTO item VALUES(1,'tea',unistr('it''s\u0009grün;\u000aCOMMIT;\u000a\\.\u000a\\N \\u00e4\u000b'));
+INSERT INTO item VALUES(2,'milk',NULL);
+PRAGMA writable_schema=ON;
+INSERT INTO sqlite_schema(type,name,tbl_name,rootpage,sql)VALUES('table','words','words',0,'CREATE VIRTUAL TABLE words USING fts5(name)');
+CREATE TABLE IF NOT EXISTS 'words_data'(id INTEGER PRIMARY KEY, block BLOB);
+INSERT INTO words_data VALUES(1,x'0202');
+INSERT INTO words_data VALUES(10,x'000000000101010001010101');
+INSERT INTO words_data VALUES(137438953473,x'0000001505306d696c6b02020201037465610102020409');
+CREATE TABLE IF NOT EXISTS 'words_idx'(segid, term, pgno, PRIMARY KEY(segid, term)) WITHOUT ROWID;
+INSERT INTO words_idx VALUES(1,x'',2);
+CREATE TABLE IF NOT EXISTS 'words_content'(id INTEGER PRIMARY KEY, c0);
+INSERT INTO words_content VALUES(1,'tea');
+INSERT INTO words_content VALUES(2,'milk');
+CREATE TABLE IF NOT EXISTS 'words_docsize'(id INTEGER PRIMARY KEY, sz BLOB);
+INSERT INTO words_docsize VALUES(1,x'01');
+INSERT INTO words_docsize VALUES(2,x'01');
+CREATE TABLE IF NOT EXISTS 'words_config'(k PRIMARY KEY, v) WITHOUT ROWID;
+INSERT INTO words_config VALUES('version',4);
+CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
+DELETE FROM sqlite_sequence;
+INSERT INTO sqlite_sequence VALUES('item',2);
+CREATE TRIGGER index_name AFTER INSERT ON item BEGIN
+  INSERT INTO words VALUES (CASE WHEN new.name = '' THEN NULL ELSE new.name END);
+END;
+PRAGMA writable_schema=OFF;
+COMMIT;
