@@ -258,9 +258,11 @@ impl RuntimeBuilder {
         // A module that only another program registers may have migrations too.
         #[cfg(feature = "database")]
         let with_migrations = (made.iter().filter(|(_, it, _)| !it.migrations().is_empty()))
-            .map(|(name, ..)| name)
-            .chain(elsewhere.iter().filter(|it| !factories.contains_key(*it)))
-            .cloned()
+            .map(|(name, it, _)| (name.clone(), Some(it.migrations().to_vec())))
+            .chain(
+                (elsewhere.iter().filter(|it| !factories.contains_key(*it)))
+                    .map(|it| (it.clone(), None)),
+            )
             .collect();
         let runs = |name: &String| self.config.run.as_ref().is_none_or(|run| run.contains(name));
         made.retain(|(name, ..)| !elsewhere.contains(name) && runs(name));
@@ -403,10 +405,10 @@ pub fn migrations(plan: &Plan) -> Vec<(String, Vec<umbel_database::Migration>)> 
     modules.map(|(name, it)| (name.clone(), it.migrations().to_vec())).collect()
 }
 
-/// Returns the names of all modules that may have migrations, also of those that run elsewhere.
+/// Returns all modules that may have migrations, also those that run elsewhere.
 #[cfg(feature = "database")]
 #[must_use]
-pub fn names_with_migrations(plan: &Plan) -> &BTreeSet<String> {
+pub fn program(plan: &Plan) -> &umbel_database::__private::Program {
     &plan.parts.with_migrations
 }
 

@@ -152,7 +152,7 @@ pub mod __private {
     pub use crate::builder::change_server;
     pub use crate::builder::register_only;
     #[cfg(feature = "database")]
-    pub use crate::builder::{migrations, names_with_migrations};
+    pub use crate::builder::{migrations, program};
     pub use crate::config::{AppSection, ClusterSection, Mode, ObserveSection};
     pub use crate::context::exact_config;
     pub use crate::options::SHUTDOWN_DELAY;

@@ -11,7 +11,7 @@ use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use umbel_actors::__private::stages::Stage;
 use umbel_cluster::{Node, SeedSource};
-use umbel_database::__private::Statements;
+use umbel_database::__private::{Statements, migrate_own};
 use umbel_database::{Database, Migration, OperationError};
 use umbel_protocol::Endpoint;
 
@@ -58,7 +58,7 @@ struct Member {
 
 impl Members {
     pub(crate) async fn migrate(database: &Database) -> Result<(), AppError> {
-        database.migrate("umbel-members", MIGRATIONS).await.map(drop).map_err(AppError::start)
+        migrate_own(database, "umbel-members", MIGRATIONS).await.map(drop).map_err(AppError::start)
     }
 
     /// Creates the table if it is missing, and keeps the node in it until the end.

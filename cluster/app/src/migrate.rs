@@ -1,11 +1,9 @@
 //! The migrations of an application, without its start.
 
-use std::collections::BTreeSet;
-
 use futures_util::future::BoxFuture;
-use umbel_database::__private::migrate_module;
+use umbel_database::__private::{Program, migrate_module};
 use umbel_database::{Database, Migration};
-use umbel_modules::__private::{migrations, names_with_migrations};
+use umbel_modules::__private::{migrations, program};
 use umbel_modules::Runtime;
 
 use crate::builder::AppBuilder;
@@ -70,8 +68,7 @@ impl AppBuilder {
         }
         let runtime = self.runtime.into_iter().fold(runtime, |it, change| change(it));
         let plan = runtime.build().map_err(AppError::start)?;
-        let names = names_with_migrations(&plan).clone();
-        Ok((settings, Modules { to_run: migrations(&plan), names }))
+        Ok((settings, Modules { to_run: migrations(&plan), program: program(&plan).clone() }))
     }
 }
 
@@ -79,8 +76,8 @@ impl AppBuilder {
 struct Modules {
     /// The modules to migrate here, in the order of their start.
     to_run: Vec<(String, Vec<Migration>)>,
-    /// The names of all, also of those that run elsewhere. None of them is the former name of another.
-    names: BTreeSet<String>,
+    /// All of them, also those that run elsewhere.
+    program: Program,
 }
 
 async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
@@ -95,9 +92,9 @@ async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
     if database.kind() == umbel_database::DatabaseKind::Postgres {
         crate::members::Members::migrate(database).await?;
     }
-    let Modules { to_run, names } = modules;
+    let Modules { to_run, program } = modules;
     for (module, migrations) in to_run {
-        migrate_module(database, &module, &migrations, &names).await.map_err(AppError::start)?;
+        migrate_module(database, &module, &migrations, &program).await.map_err(AppError::start)?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use umbel_actors::{Clock, WallClock};
 use umbel_agents::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
-use umbel_database::__private::Statements;
+use umbel_database::__private::{Statements, migrate_own};
 use umbel_database::Database;
 use umbel_database::sqlx::AnyConnection;
 
@@ -69,7 +69,7 @@ impl Memory {
     /// # Errors
     /// Returns [`StoreError::Failed`] if the database is unreachable, or a migration has failed.
     pub async fn open(database: &Database) -> Result<Self, StoreError> {
-        stored(async { Ok(database.migrate("agent_notes", NOTES).await?) }).await?;
+        stored(async { Ok(migrate_own(database, "agent_notes", NOTES).await?) }).await?;
         let index = stored(PgVector::find(database)).await?;
         Ok(Self {
             index: index.map(|it| Arc::new(it) as _),

@@ -5,7 +5,7 @@
 
 use serde_json::json;
 use umbel_agents::{BoxFuture, StoreError};
-use umbel_database::__private::Statements;
+use umbel_database::__private::{Statements, protect_new_objects};
 use umbel_database::sqlx::{AnyConnection, AssertSqlSafe, Executor, query, query_as, query_scalar};
 use umbel_database::{Database, DatabaseKind};
 
@@ -85,7 +85,7 @@ async fn create(connection: &mut AnyConnection, partition: &Partition) -> Fallib
          CREATE INDEX IF NOT EXISTS {table}_graph ON {table} USING HNSW (embedding halfvec_cosine_ops)"
     );
     connection.execute(AssertSqlSafe(create)).await?;
-    Ok(())
+    Ok(protect_new_objects(connection).await?)
 }
 
 async fn search(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use umbel_agents::__private::digest;
 use umbel_agents::{BoxFuture, Grant, OpenSession, SessionLog, SessionStore, StoreError};
-use umbel_database::__private::Statements;
+use umbel_database::__private::{Statements, migrate_own};
 use umbel_database::Database;
 use umbel_database::sqlx::AnyConnection;
 
@@ -37,7 +37,7 @@ impl DatabaseSessions {
     /// # Errors
     /// Returns [`StoreError::Failed`] if the database is unreachable, or a migration has failed.
     pub async fn open(database: &Database) -> Result<Self, StoreError> {
-        stored(async { Ok(database.migrate("agent_sessions", SESSIONS).await?) }).await?;
+        stored(async { Ok(migrate_own(database, "agent_sessions", SESSIONS).await?) }).await?;
         Ok(Self(Arc::new(Queue::new(database))))
     }
 

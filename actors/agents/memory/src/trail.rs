@@ -5,7 +5,7 @@ use std::sync::Arc;
 use umbel_agents::BoxFuture;
 use umbel_agents::trail::__private::SharedSegments;
 use umbel_agents::trail::TrailError;
-use umbel_database::__private::Statements;
+use umbel_database::__private::{Statements, migrate_own};
 use umbel_database::sqlx::{self, AnyConnection};
 use umbel_database::{Database, OperationError};
 
@@ -36,7 +36,7 @@ struct DatabaseSegments {
 /// # Errors
 /// Returns [`TrailError::Unavailable`] if the database is unreachable, or the migration has failed.
 pub async fn migrate_trails(database: &Database) -> Result<(), TrailError> {
-    database.migrate("agent_trails", TRAIL).await.map(drop).map_err(unavailable)
+    migrate_own(database, "agent_trails", TRAIL).await.map(drop).map_err(unavailable)
 }
 
 /// Returns the segments of the trail with a name.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use umbel_database::__private::migrate_own;
 use umbel_database::sqlx::{self, AssertSqlSafe, Executor, Row as _};
 use umbel_database::{Database, Migration};
 use umbel_durable::StoreError;
@@ -315,7 +316,7 @@ impl Postgres {
 
 /// Adds `umbel_commit_2` if the role may do so.
 pub(crate) async fn upgrade(database: &Database) {
-    if let Err(why) = database.migrate(MODULE, MIGRATIONS).await {
+    if let Err(why) = migrate_own(database, MODULE, MIGRATIONS).await {
         tracing::warn!(
             "cannot add umbel_commit_2, so durable actors may commit more slowly: {why}; open the store once as the \
              owner of its tables, with write access"

@@ -11,6 +11,7 @@
 //! A step that earlier releases cannot ignore replaces the view `umbel_schema`. Release 0.1.1 does not read that view,
 //! and stops only for a further migration of the module `umbel-durable`.
 
+use umbel_database::__private::migrate_own;
 use umbel_database::sqlx::{AssertSqlSafe, Executor, Row as _};
 use umbel_database::{Database, DatabaseKind, MigrateError, Migration, OperationError};
 
@@ -100,7 +101,7 @@ pub(crate) enum Missing {
 impl History {
     pub(crate) async fn migrate(self, database: &Database) -> Result<(), MigrateError> {
         let migrations: Vec<_> = self.steps.iter().map(|it| it.migration).collect();
-        database.migrate(self.module, &migrations).await.map(drop)
+        migrate_own(database, self.module, &migrations).await.map(drop)
     }
 
     /// Returns the version up to which the role can use all steps, and the part that the next one lacks.

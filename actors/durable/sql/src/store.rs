@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use umbel_actors::__private::simulation::{Tables, database_probe, is_simulated};
 use umbel_actors::Traces;
+use umbel_database::__private::migrate_own;
 use umbel_database::{Database, DatabaseKind, Migration};
 use umbel_durable::__private::{DatabaseProbe, FeedProbe};
 use umbel_durable::store::{Deployment, Read};
@@ -121,7 +122,7 @@ impl SqlStore {
                 DatabaseKind::Postgres => Some(Postgres::new(&database).await?),
                 _ => None,
             };
-            let migrated = database.migrate(MODULE, MIGRATIONS).await?;
+            let migrated = migrate_own(&database, MODULE, MIGRATIONS).await?;
             schema::check_release(&database).await?;
             if let Some(&version) = migrated.ahead.last() {
                 return Err(OpenStoreError::Newer(version));

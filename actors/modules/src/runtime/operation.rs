@@ -400,7 +400,7 @@ impl Shared {
             let (name, migrations) = (new_module.name(), new_module.migrations());
             let program = self.with_migrations.lock().clone();
             umbel_database::__private::migrate_module(database, name, migrations, &program).await?;
-            self.with_migrations.lock().insert(name.to_owned());
+            self.with_migrations.lock().insert(name.to_owned(), Some(migrations.to_vec()));
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ pub(crate) struct Parts {
     pub(crate) factories: BTreeMap<String, Factory>,
     pub(crate) elsewhere: BTreeSet<String>,
     #[cfg(feature = "database")]
-    pub(crate) with_migrations: BTreeSet<String>,
+    pub(crate) with_migrations: umbel_database::__private::Program,
     #[cfg(feature = "database")]
     pub(crate) database: DatabaseParts,
     #[cfg(feature = "http")]

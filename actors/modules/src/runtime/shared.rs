@@ -28,7 +28,7 @@ pub(super) struct Shared {
     pub(super) known: Mutex<BTreeMap<String, Factory>>,
     /// The modules that may have migrations, loaded or not.
     #[cfg(feature = "database")]
-    pub(super) with_migrations: Mutex<BTreeSet<String>>,
+    pub(super) with_migrations: Mutex<umbel_database::__private::Program>,
     /// The number of instances that each module has had. It keeps counting across unload and load.
     pub(super) generations: Mutex<BTreeMap<String, u64>>,
     pub(super) table: ModuleTable,

@@ -129,6 +129,7 @@ mod options;
 mod password_file;
 mod pool;
 mod pools;
+mod privileges;
 mod server_error;
 mod session;
 mod statements;
@@ -151,8 +152,9 @@ pub use url::{DatabaseKind, DatabaseUrl, UrlError};
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::migrate::migrate_module;
+    pub use crate::migrate::{Program, migrate_module, migrate_own};
     pub use crate::operation::begin_long_operation;
+    pub use crate::privileges::protect_new_objects;
     pub use crate::statements::Statements;
     pub use crate::transaction::has_ended_early;
     pub use crate::url::network_hosts;

@@ -24,6 +24,13 @@ impl<D: Database> Loan<D> {
         Self { connection: Some(connection), kind, is_reusable: true }
     }
 
+    /// Closes a connection to SQLite when the loan ends.
+    pub(crate) fn close_on_drop(&mut self) {
+        if let Some(connection) = &mut self.connection {
+            connection.close_on_drop();
+        }
+    }
+
     pub(crate) fn kind(&self) -> DatabaseKind {
         self.kind
     }

@@ -1,15 +1,20 @@
 //! Migrations: updating the schema of a module.
 
+mod copy;
 mod error;
 mod foreign_keys;
 mod history;
+mod inside;
+mod markers;
 mod outside;
 mod plan;
 mod renames;
 mod script;
+mod settings;
 mod statements;
+mod tables;
+mod tokens;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -18,16 +23,21 @@ use tokio::time::{Instant, sleep};
 
 pub use self::error::MigrateError;
 pub use self::plan::{MIGRATIONS_MAX, NAME_BYTES_MAX, SQL_BYTES_MAX};
+pub use self::renames::Program;
 
-use self::foreign_keys::{ForeignKeys, Orphans};
+use self::foreign_keys::ForeignKeys;
+use self::inside::Inside;
 use self::outside::Outside;
 use self::plan::{Applied, Next, Plan};
-use self::script::Script;
+use self::renames::Histories;
+use self::script::{Mode, Script};
+use self::statements::Refusal;
+use self::tables::Tables;
 use crate::database::{AcquireError, Database};
 use crate::driver_error;
-use crate::freshness;
 use crate::migration::Migration;
 use crate::options::millis;
+use crate::server_error::ServerError;
 use crate::transaction::Transaction;
 use crate::url::DatabaseKind;
 
@@ -43,6 +53,17 @@ pub struct Migrated {
     /// version of the program has run them. Always empty with
     /// [`Ahead::Refuse`](crate::Ahead::Refuse).
     pub ahead: Vec<u32>,
+}
+
+/// The origin of a list of migrations.
+#[derive(Clone, Copy)]
+enum Author<'a> {
+    /// A caller of [`Database::migrate`].
+    Caller,
+    /// A module of this program.
+    Module(&'a Program),
+    /// One of Umbel's own crates.
+    Umbel,
 }
 
 /// Key of PostgreSQL's advisory lock for migrations: "umbel-mi" as a number.
@@ -65,12 +86,13 @@ impl Database {
     ///
     /// # Rules for migrations
     /// A module has at most [`MIGRATIONS_MAX`] migrations, each of at most [`SQL_BYTES_MAX`]. New
-    /// migrations get higher numbers. Changing or removing one that has run is an error.
+    /// migrations get higher numbers. Changing or removing one that has run is an error. So is one whose
+    /// SQL and name [have run in another module](MigrateError::Moved).
     ///
     /// # Privileges
     /// If there is nothing to run, no write access is needed. A read-only file, a replica, or a
     /// PostgreSQL role without `CREATE` is sufficient. Such a role needs `SELECT` on the table
-    /// `umbel_migrations`, unless the module has no migrations.
+    /// `umbel_migrations`, unless the module has no migrations. Default privileges do not apply to that table.
     ///
     /// # Older versions of a program
     /// A program that is older than the schema is accepted if all its migrations have run
@@ -86,22 +108,25 @@ impl Database {
         module: &str,
         migrations: &[Migration],
     ) -> Result<Migrated, MigrateError> {
-        self.migrating(module, migrations, None).await
+        self.migrating(module, migrations, Author::Caller).await
     }
 
-    /// Runs migrations. With the names of the `program`, it also recognizes a renamed module.
     fn migrating<'a>(
         &'a self,
         module: &'a str,
         migrations: &'a [Migration],
-        program: Option<&'a BTreeSet<String>>,
+        author: Author<'a>,
     ) -> BoxFuture<'a, Result<Migrated, MigrateError>> {
         Box::pin(async move {
             let plan = Plan::new(module, migrations, self.kind())?;
             let kind = self.kind();
             let mut migrated = Migrated::default();
             let mut keys = ForeignKeys::On;
-            let bookkeeping = |why| MigrateError::Bookkeeping { module: module.into(), why };
+            let mut is_checked = false;
+            let bookkeeping = |why| MigrateError::Bookkeeping {
+                module: module.into(),
+                why: ServerError::wrap(why),
+            };
             let step_within = self.options().operation_within;
             let waits = self.options().acquire_within.saturating_add(self.options().migrate_within);
             let begin_within = waits.saturating_add(step_within);
@@ -120,23 +145,6 @@ impl Database {
                     }
                     applied => applied.map_err(bookkeeping)?,
                 };
-                if applied.is_empty()
-                    && let Some(program) = program
-                {
-                    let copy = renames::copy_history(&mut transaction, &plan, program);
-                    let former = self.in_time(step_within, copy).await;
-                    if let Some(former) = former.flatten().map_err(bookkeeping)? {
-                        let committed = self.in_time(step_within, transaction.commit()).await;
-                        committed.flatten().map_err(bookkeeping)?;
-                        tracing::warn!(
-                            module,
-                            former,
-                            "the module's first migrations have run under another name, so they do not run again; \
-                             if you have dropped their tables, delete the rows of its present and former names in `umbel_migrations`"
-                        );
-                        continue;
-                    }
-                }
                 migrated.version = applied.last().map(Applied::version);
                 let Next { migration, ahead } = plan.next(&applied, self.options().ahead)?;
                 let Some(migration) = migration else {
@@ -151,17 +159,32 @@ impl Database {
                     committed.flatten().map_err(bookkeeping)?;
                     return Ok(migrated);
                 };
-                if kind == DatabaseKind::Sqlite {
-                    let script = Script::read(migration.sql(kind));
-                    if script.leaves_wal() {
-                        let (version, name) = (migration.version(), migration.name());
-                        return Err(MigrateError::JournalMode {
-                            module: module.into(),
-                            version,
-                            name,
-                        });
+                if !is_checked {
+                    let others =
+                        self.in_time(step_within, history::others(&mut transaction, module, kind));
+                    let others = others.await.flatten().map_err(bookkeeping)?;
+                    if applied.is_empty()
+                        && let Author::Module(program) = author
+                        && let Some((former, count)) = renames::former_name(&plan, &others, program)
+                    {
+                        let copy =
+                            history::add_all(transaction, module, &migrations[..count], kind);
+                        self.in_time(step_within, copy).await.flatten().map_err(bookkeeping)?;
+                        tracing::warn!(
+                            module,
+                            former,
+                            "the module's first migrations have run under another name, so they do not run again; \
+                             if you have dropped their tables, delete the rows of its present and former names in `umbel_migrations`"
+                        );
+                        continue;
                     }
-                    let required = foreign_keys::required(&mut transaction, &script).await;
+                    self.check_pending(&plan, migration.version(), &others, author)?;
+                    is_checked = true;
+                }
+                let script = &self.script(module, migration)?;
+                if kind == DatabaseKind::Sqlite {
+                    let required =
+                        foreign_keys::required(&mut transaction, &Tables::of(script)).await;
                     let required = required.map_err(bookkeeping)?;
                     if required != std::mem::replace(&mut keys, required) {
                         // Foreign keys cannot be switched within a transaction.
@@ -173,16 +196,49 @@ impl Database {
                 if migration.is_outside_transaction(kind) {
                     let committed = self.in_time(step_within, transaction.commit()).await;
                     committed.flatten().map_err(bookkeeping)?;
-                    if !Box::pin(Outside { database: self, module, migration }.run()).await? {
+                    if !Box::pin(Outside { database: self, module, migration, script }.run())
+                        .await?
+                    {
                         continue;
                     }
                 } else {
-                    self.run_migration(module, migration, transaction, keys).await?;
+                    Inside { database: self, module, migration, script, author, keys }
+                        .run(transaction)
+                        .await?;
                 }
                 tracing::info!(module, %migration, "migrated the database");
                 migrated.ran.push(migration.version());
                 keys = ForeignKeys::On;
             }
+        })
+    }
+
+    /// Checks the migrations from the number `first` on, so that a refusal of any of them has changed nothing.
+    fn check_pending(
+        &self,
+        plan: &Plan<'_>,
+        first: u32,
+        others: &Histories,
+        author: Author<'_>,
+    ) -> Result<(), MigrateError> {
+        for migration in plan.migrations.iter().filter(|it| it.version() >= first) {
+            if !self.script(plan.module, migration)?.is_harmless_to_repeat() {
+                renames::check_not_moved(plan, migration, others, author)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn script(&self, module: &str, migration: &Migration) -> Result<Script<'static>, MigrateError> {
+        let kind = self.kind();
+        let mode = match (migration.is_outside_transaction(kind), self.is_pooled) {
+            (false, _) => Mode::Transaction,
+            (true, false) => Mode::Outside,
+            (true, true) => Mode::OutsideBehindPooler,
+        };
+        let (version, name) = (migration.version(), migration.name());
+        Script::read(migration.sql(kind), kind, mode).map_err(|Refusal { line, why }| {
+            MigrateError::Script { module: module.into(), version, name, line, why }
         })
     }
 
@@ -237,52 +293,9 @@ impl Database {
             Err(why) => Err(MigrateError::Bookkeeping { module: module.into(), why }),
         }
     }
-
-    async fn run_migration(
-        &self,
-        module: &str,
-        migration: &Migration,
-        mut transaction: Transaction,
-        keys: ForeignKeys,
-    ) -> Result<(), MigrateError> {
-        let (version, name) = (migration.version(), migration.name());
-        let failed = |why| MigrateError::Failed { module: module.into(), version, name, why };
-        let before = match keys {
-            ForeignKeys::On => None,
-            // The check fails if the schema is inconsistent, which the migration may be about to
-            // repair.
-            ForeignKeys::Off => Some(Orphans::count(&mut transaction).await.unwrap_or_default()),
-        };
-        // If the migration ends the transaction, the savepoint no longer exists afterwards.
-        transaction.execute("SAVEPOINT umbel_migration").await.map_err(failed)?;
-        let sql = sqlx::raw_sql(migration.sql(self.kind()));
-        transaction.execute(sql).await.map_err(failed)?;
-        if transaction.execute("RELEASE SAVEPOINT umbel_migration").await.is_err() {
-            return Err(MigrateError::Ends { module: module.into(), version, name });
-        }
-        if let Some(before) = before {
-            let orphans = Orphans::count(&mut transaction).await.map_err(failed)?;
-            if let Some((table, parent, rows)) = orphans.more_than(&before) {
-                let module = module.into();
-                return Err(MigrateError::Orphans { module, version, name, table, parent, rows });
-            }
-        }
-        if self.url().is_memory() && may_change_columns(migration.sql(self.kind())) {
-            freshness::displace_statements(&mut transaction).await.map_err(failed)?;
-        }
-        let recorded = history::add(&mut transaction, module, migration, self.kind()).await;
-        recorded.map_err(failed)?;
-        match transaction.commit().await {
-            Err(why) if driver_error::is_broken(&why) => {
-                Err(MigrateError::Unsure { module: module.into(), version, name, why })
-            }
-            committed => committed.map_err(failed),
-        }
-    }
 }
 
-/// Does the same as [`Database::migrate`], and continues the history of a renamed module. `program` has the names of
-/// the modules that have migrations.
+/// Does the same as [`Database::migrate`], and continues the history of a renamed module.
 ///
 /// # Errors
 /// Returns the errors of [`Database::migrate`].
@@ -290,14 +303,21 @@ pub async fn migrate_module(
     database: &Database,
     module: &str,
     migrations: &[Migration],
-    program: &BTreeSet<String>,
+    program: &Program,
 ) -> Result<Migrated, MigrateError> {
-    database.migrating(module, migrations, Some(program)).await
+    database.migrating(module, migrations, Author::Module(program)).await
 }
 
-fn may_change_columns(sql: &str) -> bool {
-    let sql = sql.to_ascii_uppercase();
-    sql.contains("ALTER") || sql.contains("DROP")
+/// Does the same as [`Database::migrate`] for Umbel's own tables, which it [protects](crate::__private::protect_new_objects).
+///
+/// # Errors
+/// Returns the errors of [`Database::migrate`].
+pub async fn migrate_own(
+    database: &Database,
+    module: &str,
+    migrations: &[Migration],
+) -> Result<Migrated, MigrateError> {
+    database.migrating(module, migrations, Author::Umbel).await
 }
 
 async fn lock(connection: &mut AnyConnection, within: Duration) -> Result<(), sqlx::Error> {

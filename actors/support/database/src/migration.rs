@@ -1,10 +1,13 @@
 //! Schema migrations.
 
 use std::fmt;
+use std::iter::once_with;
 
 use sha2::{Digest, Sha256};
 
 use crate::url::DatabaseKind;
+
+pub(crate) const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// A schema change of a module. It runs once on each database.
 ///
@@ -18,8 +21,21 @@ use crate::url::DatabaseKind;
 /// ];
 /// ```
 ///
-/// The SQL may contain several statements. It must not begin or end a transaction, because it
-/// already runs in one, together with its entry in the migration history.
+/// # Scripts
+/// The SQL may be a whole file, as people, `pg_dump`, `sqlite3` or another migration tool write it. All of it runs in
+/// one transaction, together with its entry in the migration history.
+///
+/// | in the file | effect |
+/// |---|---|
+/// | `BEGIN` and `COMMIT` | left out, so a failure also undoes the statements before a `COMMIT` |
+/// | the part after `-- migrate:down`, `-- +goose Down`, `-- +migrate Down` and the like | left out |
+/// | `SET`, `SET ROLE`, `PRAGMA`, temporary tables | last until the end of the script |
+/// | `COPY ... FROM stdin`, with rows as `pg_dump` writes them | runs as an `INSERT` |
+/// | a byte-order mark, `\restrict`, `\echo`, `.bail` and the like | left out |
+/// | other commands of `psql` and `sqlite3`, such as `\connect`, `\i` and `.read` | refused |
+/// | `ROLLBACK`, a `BEGIN` without `COMMIT`, an isolation level, `ATTACH` | refused |
+///
+/// A [refusal](crate::MigrateError::Script) names the line, and comes before any pending migration of the module runs.
 ///
 /// A migration fails and is rolled back if it contains a statement that cannot run in a
 /// transaction, such as `VACUUM`, or PostgreSQL's `CREATE INDEX CONCURRENTLY`. On PostgreSQL, run those
@@ -89,7 +105,7 @@ impl Migration {
     /// `IF NOT EXISTS`. An index that an interrupted build has left invalid is dropped, and built again.
     ///
     /// Prepared statements are renewed only at the end, so change columns in another migration.
-    /// Do not use `SET` behind PgBouncer, where it would apply to other clients.
+    /// `SET` is refused behind PgBouncer, where it would apply to other clients.
     #[must_use]
     pub const fn outside_transaction(mut self) -> Self {
         self.is_outside_transaction = true;
@@ -121,9 +137,20 @@ impl Migration {
     /// Returns the SHA-256 checksum of the SQL in hexadecimal, which is stored in the migration
     /// history. `\r\n` counts as `\n`, because some checkouts change line endings.
     pub(crate) fn checksum(&self, kind: DatabaseKind) -> String {
-        let sql = self.sql(kind).replace("\r\n", "\n");
-        Sha256::digest(sql.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
+        checksum(self.sql(kind))
     }
+
+    /// Returns each checksum that the history may have for this migration. An editor can add or remove a byte-order mark.
+    pub(crate) fn checksums(&self, kind: DatabaseKind) -> impl Iterator<Item = String> {
+        let sql = self.sql(kind).trim_start_matches(BYTE_ORDER_MARK);
+        let marked = once_with(move || checksum(&format!("{BYTE_ORDER_MARK}{sql}")));
+        [self.sql(kind), sql].into_iter().map(checksum).chain(marked)
+    }
+}
+
+fn checksum(sql: &str) -> String {
+    let sql = sql.replace("\r\n", "\n");
+    Sha256::digest(sql.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl fmt::Display for Migration {

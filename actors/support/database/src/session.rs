@@ -23,6 +23,9 @@ const UNDER_DRIVERS_NAME: &str =
     "SELECT format('DEALLOCATE %I', name) FROM pg_catalog.pg_prepared_statements
     WHERE name LIKE $1 AND statement = current_query()";
 
+/// The length to which PostgreSQL cuts a name.
+const NAME_BYTES: usize = 63;
+
 const DUPLICATE_STATEMENT: &str = "42P05";
 
 /// Warns if a pooler passes prepared statements through. The driver's names for them are equal on all connections.
@@ -74,7 +77,7 @@ impl Session {
         })
     }
 
-    /// Compares the session with the settings that the driver has sent, which include `PGOPTIONS`.
+    /// Compares the session with the settings that the driver has sent, which include `PGOPTIONS`, and checks its schema.
     pub(crate) fn check(
         &self,
         url: &DatabaseUrl,
@@ -83,15 +86,30 @@ impl Session {
         let sent = PgConnectOptions::try_from(connect)?;
         for (name, value) in settings(sent.get_options().unwrap_or_default()) {
             if name == "search_path" {
-                self.check_path(url, &value)?;
+                self.check_path(&value)?;
             } else if self.is_pooled {
                 tracing::warn!(%url, "the pooler may ignore the setting `{name}`; set it by `ALTER ROLE` instead");
             }
         }
-        Ok(())
+        self.check_schema()
     }
 
-    fn check_path(&self, url: &DatabaseUrl, path: &str) -> Result<(), sqlx::Error> {
+    /// Fails if the server skips the first schema of the path. The next one may have the tables of another tenant.
+    fn check_schema(&self) -> Result<(), sqlx::Error> {
+        match self.schemas(&self.search_path).first() {
+            Some(wanted) if Some(wanted) != self.schema.as_ref() => {
+                let why = format!(
+                    "the search path begins with the schema `{wanted}`, which is missing or not granted to the role; \
+                     run `CREATE SCHEMA` or `GRANT USAGE ON SCHEMA`; if your tables are already in another schema, \
+                     put that one first in the path instead"
+                );
+                Err(sqlx::Error::Configuration(why.into()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_path(&self, path: &str) -> Result<(), sqlx::Error> {
         let wanted = self.schemas(path);
         let got = self.schemas(&self.search_path);
         // Further schemas at the end of one path hide no table, and get no new one.
@@ -104,16 +122,6 @@ impl Session {
                 self.search_path
             );
             return Err(sqlx::Error::Configuration(why.into()));
-        }
-        // This is no error, because the program may create its schema next.
-        if let (Some(wanted), Some(schema)) = (wanted.first(), &self.schema)
-            && wanted != schema
-        {
-            tracing::warn!(
-                %url,
-                "the schema `{wanted}` is missing or not granted to the role, so new tables go to `{schema}`; \
-                 create and grant it first"
-            );
         }
         Ok(())
     }
@@ -129,13 +137,16 @@ impl Session {
                 '"' if is_quoted && letters.next_if_eq(&'"').is_some() => name.push('"'),
                 '"' => is_quoted = !is_quoted,
                 _ if is_quoted => name.push(letter),
-                ',' => names.push(take(&mut name)),
+                ',' => {
+                    name.truncate(name.floor_char_boundary(NAME_BYTES));
+                    names.push(take(&mut name));
+                }
                 _ if letter.is_ascii_whitespace() => {}
                 _ => name.push(letter.to_ascii_lowercase()),
             }
         }
         let resolve = |name| if name == "$user" { self.user_schema.clone() } else { Some(name) };
-        names.into_iter().filter_map(resolve).collect()
+        names.into_iter().filter(|it| !it.is_empty()).filter_map(resolve).collect()
     }
 }
 

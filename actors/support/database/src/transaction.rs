@@ -42,6 +42,11 @@ impl Transaction {
         Begun::begin(loan, statement, permits).await.map(Self)
     }
 
+    /// Makes the pool close the connection after this transaction.
+    pub(crate) fn close_on_drop(&mut self) {
+        self.0.loan.close_on_drop();
+    }
+
     /// Commits the transaction. If the connection fails meanwhile, either all changes take effect
     /// or none.
     ///

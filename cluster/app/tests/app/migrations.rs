@@ -102,7 +102,8 @@ async fn default_privileges_reach_the_tables_of_umbel_only_for_a_role_that_was_a
     let (folder, url) = (TempDir::new().unwrap(), server.url("postgres"));
     let mut options = fixture::config(folder.path(), &format!("database.url = '{url}'"));
     let database = Database::open_with(options.database.take().unwrap().options()).await.unwrap();
-    let provider = "CREATE ROLE anon; CREATE ROLE gateway LOGIN NOINHERIT IN ROLE anon; CREATE ROLE app LOGIN;
+    let provider =
+        "CREATE ROLE anon; CREATE ROLE gateway LOGIN NOINHERIT IN ROLE anon; CREATE ROLE app LOGIN;
         ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON TABLES TO anon, app;
         ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON SEQUENCES TO anon, app;
         ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON FUNCTIONS TO anon, app";
@@ -123,7 +124,7 @@ async fn default_privileges_reach_the_tables_of_umbel_only_for_a_role_that_was_a
 
     // The history of an earlier release has the default privileges.
     database.pool().execute("GRANT ALL ON umbel_migrations TO anon").await.unwrap();
-    Memory::open(&database).await.unwrap();
+    drop(Memory::open(&database).await.unwrap());
     assert!(open_to(&database, "app").await.contains(&"agent_note".to_owned()));
     assert_eq!(open_to(&database, "anon").await.len(), ["own", "umbel_migrations"].len());
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use sqlx::{AnyConnection, Executor, Row};
 
-use super::script::Script;
+use super::tables::Tables;
 
 /// The state of SQLite's foreign keys on a connection. While they are off, `ON DELETE` and `ON
 /// UPDATE` have no effect.
@@ -26,15 +26,15 @@ pub(super) enum ForeignKeys {
 /// before it drops the table.
 pub(super) async fn required(
     connection: &mut AnyConnection,
-    script: &Script,
+    tables: &Tables,
 ) -> Result<ForeignKeys, sqlx::Error> {
-    if script.switches_foreign_keys_off() {
+    if tables.switches_foreign_keys_off() {
         return Ok(ForeignKeys::Off);
     }
-    if !script.drops() {
+    if !tables.drops() {
         return Ok(ForeignKeys::On);
     }
-    if script.refers_to_removed() {
+    if tables.refers_to_removed() {
         return Ok(ForeignKeys::Off);
     }
     let references = "SELECT child.name, key.\"table\"
@@ -42,7 +42,7 @@ pub(super) async fn required(
          WHERE child.type = 'table'";
     for row in connection.fetch_all(references).await? {
         let (child, parent) = (row.try_get::<String, _>(0)?, row.try_get::<String, _>(1)?);
-        if script.removes(&parent) && !script.ends_without(&child) {
+        if tables.removes(&parent) && !tables.ends_without(&child) {
             return Ok(ForeignKeys::Off);
         }
     }

@@ -6,7 +6,10 @@
 use sqlx::{AnyConnection, Executor, Row};
 
 use super::plan::{Applied, MIGRATIONS_MAX};
+use super::renames::Histories;
 use crate::migration::Migration;
+use crate::privileges;
+use crate::transaction::Transaction;
 use crate::url::DatabaseKind;
 
 /// Creates the table of the migration history. Its timestamps come from the database, and are for
@@ -47,6 +50,9 @@ pub(super) async fn prepare(
 ) -> Result<(), sqlx::Error> {
     if !table_exists(connection, kind).await? {
         connection.execute(TABLE).await?;
+        if kind == DatabaseKind::Postgres {
+            privileges::protect_new_objects(connection).await?;
+        }
     }
     Ok(())
 }
@@ -67,29 +73,45 @@ pub(super) async fn read(
     );
     let rows = rows.bind(module.to_owned()).bind(MIGRATIONS_MAX as i64 + 1).persistent(false);
     let rows = rows.fetch_all(&mut *connection).await?;
-    let applied = |(version, name, checksum)| {
-        let version = u32::try_from(version).map_err(|why| sqlx::Error::Decode(Box::new(why)))?;
-        Ok(Applied::new(version, name, checksum))
-    };
-    rows.into_iter().map(applied).collect()
+    rows.into_iter().map(|(version, name, checksum)| applied(version, name, checksum)).collect()
 }
 
-/// Returns the modules for which this migration has run.
-pub(super) async fn modules_with(
+/// Returns the histories of all modules but one.
+pub(super) async fn others(
     connection: &mut AnyConnection,
-    migration: &Migration,
+    module: &str,
     kind: DatabaseKind,
-) -> Result<Vec<String>, sqlx::Error> {
+) -> Result<Histories, sqlx::Error> {
+    let mut histories = Histories::new();
     if !table_exists(connection, kind).await? {
-        return Ok(Vec::new());
+        return Ok(histories);
     }
-    let query = "SELECT module FROM umbel_migrations WHERE version = $1 AND checksum = $2
-                ORDER BY module";
-    let modules = sqlx::query_scalar(query)
-        .bind(i64::from(migration.version()))
-        .bind(migration.checksum(kind))
-        .persistent(false);
-    modules.fetch_all(connection).await
+    let rows = sqlx::query_as::<_, (String, i64, String, String)>(
+        "SELECT module, version, name, checksum FROM umbel_migrations WHERE module <> $1 ORDER BY version",
+    );
+    let rows = rows.bind(module.to_owned()).persistent(false).fetch_all(connection).await?;
+    for (module, version, name, checksum) in rows {
+        histories.entry(module).or_default().push(applied(version, name, checksum)?);
+    }
+    Ok(histories)
+}
+
+fn applied(version: i64, name: String, checksum: String) -> Result<Applied, sqlx::Error> {
+    let version = u32::try_from(version).map_err(|why| sqlx::Error::Decode(Box::new(why)))?;
+    Ok(Applied::new(version, name, checksum))
+}
+
+/// Records that migrations have run, and commits.
+pub(super) async fn add_all(
+    mut transaction: Transaction,
+    module: &str,
+    migrations: &[Migration],
+    kind: DatabaseKind,
+) -> Result<(), sqlx::Error> {
+    for migration in migrations {
+        add(&mut transaction, module, migration, kind).await?;
+    }
+    transaction.commit().await
 }
 
 /// Records that a migration has run.

@@ -11,12 +11,13 @@ use sqlx::{AnyConnection, AssertSqlSafe, Connection, Executor, Row};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::error::MigrateError;
-use super::history;
-use super::statements::{self, Index, Statement};
+use super::script::{Index, Script, concurrent_index};
+use super::{history, inside};
 use crate::database::Database;
 use crate::driver_error;
 use crate::migration::Migration;
 use crate::options::millis;
+use crate::server_error::ServerError;
 use crate::transaction::Transaction;
 
 /// Pause between two attempts to get the lock.
@@ -31,12 +32,13 @@ pub(super) struct Outside<'a> {
     pub(super) database: &'a Database,
     pub(super) module: &'a str,
     pub(super) migration: &'a Migration,
+    pub(super) script: &'a Script<'a>,
 }
 
 impl Outside<'_> {
     /// Runs and records the migration. Returns `false` if another process has done so meanwhile.
     pub(super) async fn run(self) -> Result<bool, MigrateError> {
-        let Self { database, module, migration } = self;
+        let Self { database, module, migration, .. } = self;
         // The connection leaves the pool, which may have only one. Its settings end with it.
         let worker = database.acquire().await;
         let mut worker =
@@ -47,8 +49,9 @@ impl Outside<'_> {
             return Ok(false);
         }
         tracing::info!(module, %migration, "migrating the database outside a transaction");
+        let mut line = None;
         let ran = async {
-            let mut script = Box::pin(self.run_script(worker, key));
+            let mut script = Box::pin(self.run_script(worker, key, &mut line));
             // The server ends the holder's transaction if this process falls silent.
             let pause = database.options().operation_within / 3;
             loop {
@@ -60,11 +63,13 @@ impl Outside<'_> {
             self.step(history::add(&mut holder, module, migration, database.kind())).await?;
             self.step(holder.commit()).await
         };
-        ran.await.map(|()| true).map_err(|why| MigrateError::Incomplete {
+        let ran = ran.await;
+        ran.map(|()| true).map_err(|why| MigrateError::Incomplete {
             module: module.into(),
             version: migration.version(),
             name: migration.name(),
-            why,
+            line,
+            why: ServerError::wrap(why),
         })
     }
 
@@ -116,17 +121,26 @@ impl Outside<'_> {
         Ok(applied.iter().any(|it| it.version() >= self.migration.version()))
     }
 
-    async fn run_script(&self, mut worker: AnyConnection, key: i64) -> Result<(), sqlx::Error> {
+    /// Runs the statements, and keeps the line of the running one in `line`.
+    async fn run_script(
+        &self,
+        mut worker: AnyConnection,
+        key: i64,
+        line: &mut Option<usize>,
+    ) -> Result<(), sqlx::Error> {
         if self.database.options().statement_within.is_some() {
             // Behind a pooler the source is another one, and the setting would stay for other clients.
             let unlimited = "SELECT set_config(name, '0', false) FROM pg_catalog.pg_settings
                 WHERE name = 'statement_timeout' AND source = 'client'";
             worker.execute(unlimited).await?;
         }
-        let script = statements::split(self.migration.sql(self.database.kind()));
-        for Statement { sql, index } in script.expect("the plan has checked the script") {
+        for statement in &self.script.statements {
+            *line = Some(statement.line);
+            let index = concurrent_index(statement);
             drop_if_invalid(&mut worker, key, index.as_ref()).await?;
-            if let Err(why) = worker.execute(AssertSqlSafe(label(key) + sql)).await {
+            if let Err((_, why)) =
+                inside::execute(&mut worker, &(label(key) + &statement.sql)).await
+            {
                 if driver_error::is_refusal(&why) {
                     // An invalid index slows writes, and can refuse them. The next attempt also drops it.
                     let _ = drop_if_invalid(&mut worker, key, index.as_ref()).await;
@@ -134,6 +148,7 @@ impl Outside<'_> {
                 return Err(why);
             }
         }
+        *line = None;
         worker.close().await
     }
 
@@ -146,7 +161,7 @@ impl Outside<'_> {
     }
 
     fn bookkeeping(&self, why: sqlx::Error) -> MigrateError {
-        MigrateError::Bookkeeping { module: self.module.into(), why }
+        MigrateError::Bookkeeping { module: self.module.into(), why: ServerError::wrap(why) }
     }
 }
 

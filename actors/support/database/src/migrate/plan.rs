@@ -1,7 +1,6 @@
 //! Selects the next migration of a module from its list and from the migration history.
 
 use super::error::MigrateError;
-use super::statements;
 use crate::migration::Migration;
 use crate::options::Ahead;
 use crate::url::DatabaseKind;
@@ -18,9 +17,9 @@ pub const SQL_BYTES_MAX: usize = 1 << 20;
 /// A migration in the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Applied {
-    version: u32,
-    name: String,
-    checksum: String,
+    pub(super) version: u32,
+    pub(super) name: String,
+    pub(super) checksum: String,
 }
 
 impl Applied {
@@ -83,7 +82,7 @@ impl<'a> Plan<'a> {
             let found = self.migrations.binary_search_by_key(&ran.version, Migration::version);
             let index = found.map_err(|_| unknown(ran))?;
             let migration = &self.migrations[index];
-            if migration.checksum(self.kind) != ran.checksum {
+            if !migration.checksums(self.kind).any(|it| it == ran.checksum) {
                 return Err(MigrateError::Changed {
                     module: module(),
                     version: ran.version,
@@ -140,9 +139,6 @@ fn check(module: &str, migrations: &[Migration], kind: DatabaseKind) -> Result<(
             return Err(format!(
                 "the SQL of {version} must have 1 to {SQL_BYTES_MAX} bytes, without NUL"
             ));
-        }
-        if migration.is_outside_transaction(kind) {
-            statements::split(sql).map_err(|why| format!("the SQL of {version} {why}"))?;
         }
         last = version;
     }

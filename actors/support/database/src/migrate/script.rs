@@ -1,208 +1,152 @@
-//! A scanner for the SQL of a migration. It finds statements that need special treatment in a
-//! SQLite transaction.
+//! The statements that a migration runs, and the rules by which it runs once or not at all.
 
-use std::iter::Peekable;
-use std::str::CharIndices;
+use super::statements::{self, Refusal, Statement};
+use super::tokens::after;
+use crate::url::DatabaseKind;
 
-/// Findings in the SQL of a migration. Like in SQLite, names of tables are compared without regard
-/// to the case of ASCII letters.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Script {
-    /// True if the script contains `PRAGMA foreign_keys=OFF`, in any of its forms.
-    switches_foreign_keys_off: bool,
-    /// True if the script sets `PRAGMA journal_mode` to another mode than WAL.
-    leaves_wal: bool,
-    dropped: Vec<String>,
-    /// Tables that are renamed.
-    renamed: Vec<String>,
-    /// Tables that are created, and new names of renamed tables.
-    created: Vec<String>,
-    /// Tables that a foreign key in the script refers to.
-    referenced: Vec<String>,
+/// The way in which a script runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    Transaction,
+    Outside,
+    /// Outside a transaction, on sessions that other clients share.
+    OutsideBehindPooler,
 }
 
-impl Script {
-    pub(super) fn read(sql: &str) -> Self {
-        let mut script = Self::default();
-        let tokens: Vec<_> = Tokens(sql.char_indices().peekable(), sql).collect();
-        for statement in tokens.split(|token| *token == Token::Symbol(';')) {
-            script.scan(statement);
-        }
-        let references = tokens.windows(2).filter(|pair| pair[0].is("REFERENCES"));
-        script.referenced = references.filter_map(|pair| pair[1].name()).map(Into::into).collect();
-        script
-    }
+/// A script without its own `BEGIN` and `COMMIT`. All of it runs in one transaction, which also records it.
+#[derive(Debug)]
+pub(super) struct Script<'a> {
+    pub(super) statements: Vec<Statement<'a>>,
+}
 
-    pub(super) fn switches_foreign_keys_off(&self) -> bool {
-        self.switches_foreign_keys_off
-    }
+/// The names of an index and its table, as the script spells them.
+#[derive(Debug)]
+pub(super) struct Index<'a> {
+    pub(super) name: &'a str,
+    pub(super) table: String,
+}
 
-    pub(super) fn leaves_wal(&self) -> bool {
-        self.leaves_wal
-    }
+/// `pg_dump` switches this limit off since version 17, also for older servers, which do not have it.
+const NO_TRANSACTION_TIMEOUT: &str = "SELECT pg_catalog.set_config(name, '0', false) \
+    FROM pg_catalog.pg_settings WHERE name = 'transaction_timeout'";
 
-    /// Returns whether the script drops any table.
-    pub(super) fn drops(&self) -> bool {
-        !self.dropped.is_empty()
-    }
+const BEGIN: &[&str] = &["BEGIN", "START TRANSACTION"];
 
-    /// Returns whether the script drops or renames this table, even if another one gets its name.
-    pub(super) fn removes(&self, table: &str) -> bool {
-        has(&self.dropped, table) || has(&self.renamed, table)
-    }
-
-    /// Returns whether a foreign key in the script refers to a table that it drops or renames.
-    pub(super) fn refers_to_removed(&self) -> bool {
-        self.referenced.iter().any(|table| self.removes(table))
-    }
-
-    /// Returns whether the table no longer exists after the script.
-    pub(super) fn ends_without(&self, table: &str) -> bool {
-        has(&self.dropped, table) && !has(&self.created, table)
-    }
-
-    fn scan(&mut self, statement: &[Token<'_>]) {
-        let (verb, rest) = match statement {
-            [Token::Word(verb), rest @ ..] => (verb.to_ascii_uppercase(), rest),
-            _ => return,
-        };
-        match (&*verb, rest) {
-            ("PRAGMA", pragma) => {
-                let (name, value) = qualified(pragma);
-                match (name.unwrap_or_default().to_ascii_lowercase().as_str(), value) {
-                    ("foreign_keys", [Token::Symbol('=' | '('), value, ..]) => {
-                        self.switches_foreign_keys_off |= is_off(value);
-                    }
-                    ("journal_mode", [Token::Symbol('=' | '('), value, ..]) => {
-                        let mode = value.name().unwrap_or_default();
-                        self.leaves_wal |= !mode.eq_ignore_ascii_case("wal");
-                    }
-                    // Without a value, the pragma only reads the setting.
-                    _ => {}
-                }
+impl<'a> Script<'a> {
+    pub(super) fn read(sql: &'a str, kind: DatabaseKind, mode: Mode) -> Result<Self, Refusal> {
+        let mut statements = Vec::new();
+        // The line of an open `BEGIN`, and the number of statements before it.
+        let mut begun = None;
+        // The line of a `SET LOCAL`, and that of one whose transaction has ended.
+        let mut local = None;
+        let mut expired = None;
+        for mut statement in statements::split(sql, kind)? {
+            if let Some(why) = obstacle(&statement, kind, mode) {
+                return Err(statement.refusal(why));
             }
-            ("DROP", [table, rest @ ..]) if table.is("TABLE") => {
-                self.dropped.extend(qualified(after(rest, &["IF", "EXISTS"])).0.map(Into::into));
-            }
-            ("CREATE", [table, rest @ ..]) if table.is("TABLE") => {
-                let rest = after(rest, &["IF", "NOT", "EXISTS"]);
-                self.created.extend(qualified(rest).0.map(Into::into));
-            }
-            ("ALTER", [table, rest @ ..]) if table.is("TABLE") => {
-                if let (Some(old), [rename, to, new]) = qualified(rest)
-                    && rename.is("RENAME")
-                    && to.is("TO")
-                {
-                    self.renamed.push(old.into());
-                    self.created.extend(new.name().map(Into::into));
+            if statement.begins(BEGIN) {
+                begun = begun.or(Some((statement.line, statements.len())));
+            } else if statement.begins(&["COMMIT", "END"]) {
+                begun = statement.has(&["AND CHAIN"]).then_some((statement.line, statements.len()));
+                expired = local;
+            } else if let Some(line) = expired {
+                let why = "this SET LOCAL would outlast its COMMIT, because a migration is one transaction; move the \
+                           statements after that COMMIT into another migration";
+                return Err(Refusal { line, why });
+            } else {
+                let (name, value) = statement.setting().unwrap_or_default();
+                // A timeout changes no result.
+                if statement.begins(&["SET LOCAL"]) && !name.ends_with("_timeout") {
+                    local = Some(statement.line);
                 }
-            }
-            _ => {}
-        }
-    }
-}
-
-fn has(names: &[String], name: &str) -> bool {
-    names.iter().any(|it| it.eq_ignore_ascii_case(name))
-}
-
-/// Returns the next name without its schema, and the tokens after it.
-fn qualified<'a, 'b>(tokens: &'b [Token<'a>]) -> (Option<&'b str>, &'b [Token<'a>]) {
-    match tokens {
-        [_, Token::Symbol('.'), name, rest @ ..] | [name, rest @ ..] => (name.name(), rest),
-        [] => (None, &[]),
-    }
-}
-
-/// Skips these words if the tokens begin with them.
-fn after<'a, 'b>(tokens: &'b [Token<'a>], words: &[&str]) -> &'b [Token<'a>] {
-    let has_words =
-        tokens.len() > words.len() && tokens.iter().zip(words).all(|(it, word)| it.is(word));
-    if has_words { &tokens[words.len()..] } else { tokens }
-}
-
-/// Returns whether SQLite treats this value as "off", as it does with any unknown value.
-fn is_off(value: &Token<'_>) -> bool {
-    let value = value.name().unwrap_or_default().to_ascii_lowercase();
-    !matches!(&*value, "on" | "yes" | "true") && value.parse::<i64>().map_or(true, |it| it == 0)
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Token<'a> {
-    /// A keyword, a name or a number, unchanged.
-    Word(&'a str),
-    /// A quoted name or string, without its quotes.
-    Quoted(String),
-    Symbol(char),
-}
-
-impl Token<'_> {
-    fn is(&self, word: &str) -> bool {
-        matches!(self, Token::Word(it) if it.eq_ignore_ascii_case(word))
-    }
-
-    fn name(&self) -> Option<&str> {
-        match self {
-            Token::Word(name) => Some(name),
-            Token::Quoted(name) => Some(name),
-            Token::Symbol(_) => None,
-        }
-    }
-}
-
-/// The tokens of SQLite's SQL, without whitespace and comments. The rules are in
-/// <https://www.sqlite.org/c3ref/complete.html> and `tokenize.c`.
-struct Tokens<'a>(Peekable<CharIndices<'a>>, &'a str);
-
-impl<'a> Iterator for Tokens<'a> {
-    type Item = Token<'a>;
-
-    fn next(&mut self) -> Option<Token<'a>> {
-        loop {
-            let (start, first) = self.0.next()?;
-            let next = self.0.peek().map(|(_, next)| *next);
-            match first {
-                _ if first.is_whitespace() => {}
-                '-' if next == Some('-') => {
-                    self.0.find(|(_, it)| *it == '\n');
+                if name == "transaction_timeout" && value == "0" && kind == DatabaseKind::Postgres {
+                    statement.sql = NO_TRANSACTION_TIMEOUT.into();
                 }
-                '/' if next == Some('*') => {
-                    self.0.next();
-                    let mut last = ' ';
-                    self.0.find(|(_, it)| std::mem::replace(&mut last, *it) == '*' && *it == '/');
-                }
-                '\'' | '"' | '`' => return Some(Token::Quoted(self.quoted(first))),
-                '[' => {
-                    let name = self.0.by_ref().map(|(_, it)| it).take_while(|it| *it != ']');
-                    return Some(Token::Quoted(name.collect()));
-                }
-                _ if in_word(first) => {
-                    while self.0.next_if(|(_, it)| in_word(*it)).is_some() {}
-                    let end = self.0.peek().map_or(self.1.len(), |(end, _)| *end);
-                    return Some(Token::Word(&self.1[start..end]));
-                }
-                _ => return Some(Token::Symbol(first)),
+                statements.push(statement);
             }
         }
-    }
-}
-
-impl Tokens<'_> {
-    /// Reads the text up to the closing quote. Two quotes stand for one in the text.
-    fn quoted(&mut self, quote: char) -> String {
-        let mut text = String::new();
-        while let Some((_, it)) = self.0.next() {
-            if it == quote && self.0.next_if(|(_, next)| *next == quote).is_none() {
-                break;
+        match begun {
+            Some((line, before)) if before < statements.len() => {
+                let why = "this BEGIN has no COMMIT; check that the file is complete";
+                Err(Refusal { line, why })
             }
-            text.push(it);
+            _ => Ok(Self { statements }),
         }
-        text
+    }
+
+    /// Returns the text of one request, in which each statement is on the same line as in the script.
+    pub(super) fn request(&self) -> String {
+        let mut request = String::new();
+        let mut line = 1;
+        for statement in &self.statements {
+            request += &"\n".repeat(statement.line.saturating_sub(line));
+            request += &statement.sql;
+            request.push(';');
+            line = line.max(statement.line) + statement.sql.matches('\n').count();
+        }
+        request
+    }
+
+    /// Returns whether the script only creates what is missing, so that a second run changes no data.
+    pub(super) fn is_harmless_to_repeat(&self) -> bool {
+        self.statements.iter().all(|it| {
+            it.begins(&["CREATE OR REPLACE", "SET", "PRAGMA"])
+                || (it.begins(&["CREATE"]) && it.has(&["IF NOT EXISTS"]))
+        })
     }
 }
 
-fn in_word(it: char) -> bool {
-    it.is_ascii_alphanumeric() || it == '_' || it == '$' || !it.is_ascii()
+/// Returns the index that a statement creates concurrently, if the statement can be repeated.
+pub(super) fn concurrent_index<'a>(statement: &Statement<'a>) -> Option<Index<'a>> {
+    let rest = CONCURRENT_INDEX.iter().find_map(|it| after(&statement.tokens, it))?;
+    let [name, _on, rest @ ..] = after(rest, "IF NOT EXISTS")? else { return None };
+    let table = after(rest, "ONLY").unwrap_or(rest).iter().copied();
+    let table = table.take_while(|it| !["(", "*", "USING"].contains(&&*it.to_ascii_uppercase()));
+    Some(Index { name, table: table.collect() })
+}
+
+const CONCURRENT_INDEX: &[&str] =
+    &["CREATE INDEX CONCURRENTLY", "CREATE UNIQUE INDEX CONCURRENTLY"];
+
+/// Returns the reason why a statement cannot be a part of a migration.
+fn obstacle(statement: &Statement<'_>, kind: DatabaseKind, mode: Mode) -> Option<&'static str> {
+    let begins = |phrases| statement.begins(phrases);
+    let (name, value) = statement.setting().unwrap_or_default();
+    let is_outside = mode != Mode::Transaction;
+    Some(match kind {
+        _ if begins(&["PREPARE TRANSACTION", "COMMIT PREPARED", "ROLLBACK PREPARED"]) => {
+            "a migration cannot commit in two phases; use COMMIT"
+        }
+        _ if begins(&["ROLLBACK", "ABORT"]) && !statement.has(&["TO"]) => {
+            "ROLLBACK would undo the whole migration; remove it, or roll back to a savepoint"
+        }
+        _ if begins(BEGIN) && is_outside => {
+            "a migration outside a transaction cannot begin one; move that part into a migration of its own"
+        }
+        _ if begins(BEGIN) && statement.has(&["SERIALIZABLE", "REPEATABLE READ", "READ ONLY"]) => {
+            "a migration runs with READ COMMITTED and READ WRITE; remove the mode, and use LOCK TABLE if you need it"
+        }
+        _ if begins(CONCURRENT_INDEX) && is_outside && concurrent_index(statement).is_none() => {
+            "this statement may run again, so write CREATE INDEX CONCURRENTLY IF NOT EXISTS with a name"
+        }
+        _ if mode == Mode::OutsideBehindPooler
+            && (begins(&["SET", "RESET"]) || statement.has(&["set_config ("])) =>
+        {
+            "behind a pooler, this setting would apply to other clients; remove it, or migrate without the pooler"
+        }
+        DatabaseKind::Postgres
+            if name == "standard_conforming_strings" && !["on", "true", "1"].contains(&&*value) =>
+        {
+            "a backslash escapes only in strings of the form E'..'; use that form, and remove this statement"
+        }
+        DatabaseKind::Sqlite if name == "journal_mode" && value != "wal" => {
+            "PRAGMA journal_mode has no effect within a transaction; remove it, because the file is kept in WAL mode"
+        }
+        DatabaseKind::Sqlite if begins(&["ATTACH"]) => {
+            "ATTACH adds a file that would not commit together with this one; copy its rows in your program"
+        }
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

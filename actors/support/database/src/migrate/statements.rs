@@ -1,123 +1,226 @@
-//! Splits a script of PostgreSQL. The server would run several statements of one request in a transaction.
+//! Splits a file into its statements, as `psql` and `sqlite3` do.
 
-/// A statement of a migration that runs outside a transaction.
-#[derive(Debug)]
+use std::borrow::Cow;
+use std::mem::take;
+
+use super::copy;
+use super::markers::Marker;
+use super::tokens::{Cursor, after, is_blank, plain, qualified};
+use crate::url::DatabaseKind;
+
+/// A statement, without its semicolon and the comments around it.
+#[derive(Debug, Default)]
 pub(super) struct Statement<'a> {
-    pub(super) sql: &'a str,
-    /// The index that it creates concurrently.
-    pub(super) index: Option<Index<'a>>,
+    /// The line on which it begins.
+    pub(super) line: usize,
+    pub(super) sql: Cow<'a, str>,
+    /// The tokens of the script's own text, without comments and spaces.
+    pub(super) tokens: Vec<&'a str>,
 }
 
-/// The names of an index and its table, as the script spells them.
-#[derive(Debug)]
-pub(super) struct Index<'a> {
-    pub(super) name: &'a str,
-    pub(super) table: String,
+/// The reason why a script cannot run.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Refusal {
+    pub(super) line: usize,
+    pub(super) why: &'static str,
 }
 
-/// Returns the statements of a script, or the rule that one of them breaks.
-pub(super) fn split(script: &str) -> Result<Vec<Statement<'_>>, &'static str> {
-    let mut statements = Vec::new();
-    let mut tokens: Vec<&str> = Vec::new();
-    let mut start = 0;
-    let mut end = 0;
-    // A semicolon does not end a statement within parentheses, or within the body of a function.
-    let mut depth = 0_usize;
-    while end < script.len() {
-        let rest = &script[end..];
-        let token = &rest[..token_bytes(rest).ok_or("has a quote or a comment without an end")?];
-        end += token.len();
-        let follows = |word: &str| tokens.last().is_some_and(|it| it.eq_ignore_ascii_case(word));
-        match &*token.to_ascii_uppercase() {
-            // A keyword is a name here.
-            "CASE" | "END" if follows(".") || follows("AS") => {}
-            "ATOMIC" if follows("BEGIN") => depth += 1,
-            "(" | "CASE" => depth += 1,
-            ")" | "END" => depth = depth.saturating_sub(1),
+impl Statement<'_> {
+    /// Returns whether the statement begins with one of these phrases.
+    pub(super) fn begins(&self, phrases: &[&str]) -> bool {
+        phrases.iter().any(|it| after(&self.tokens, it).is_some())
+    }
+
+    /// Returns whether the statement contains one of these phrases.
+    pub(super) fn has(&self, phrases: &[&str]) -> bool {
+        let has_at = |at: usize| phrases.iter().any(|it| after(&self.tokens[at..], it).is_some());
+        (0..self.tokens.len()).any(has_at)
+    }
+
+    /// Returns the name and the value that a `SET` or a `PRAGMA` assigns, in lower case.
+    pub(super) fn setting(&self) -> Option<(String, String)> {
+        let verbs = ["SET LOCAL", "SET SESSION", "SET", "PRAGMA"];
+        let (name, rest) = qualified(verbs.iter().find_map(|it| after(&self.tokens, it))?)?;
+        let value = ["=", "(", "TO"].iter().find_map(|it| after(rest, it))?.first()?;
+        Some((name, plain(value)))
+    }
+
+    pub(super) fn refusal(&self, why: &'static str) -> Refusal {
+        Refusal { line: self.line, why }
+    }
+}
+
+/// Returns the statements of a file. It leaves out the part that undoes the migration, and the commands of `psql` and
+/// `sqlite3` that change no data.
+pub(super) fn split(script: &str, kind: DatabaseKind) -> Result<Vec<Statement<'_>>, Refusal> {
+    let mut splitter = Splitter {
+        script,
+        kind,
+        cursor: Cursor::new(script, kind),
+        statements: Vec::new(),
+        open: Open::default(),
+        marker: None,
+    };
+    while !splitter.cursor.is_at_end() {
+        splitter.step()?;
+    }
+    splitter.finish()?;
+    Ok(splitter.statements)
+}
+
+struct Splitter<'a> {
+    script: &'a str,
+    kind: DatabaseKind,
+    cursor: Cursor<'a>,
+    statements: Vec<Statement<'a>>,
+    open: Open<'a>,
+    /// The last marker.
+    marker: Option<Marker>,
+}
+
+/// The statement that is being read. A semicolon does not end it within parentheses, or within a body.
+#[derive(Default)]
+struct Open<'a> {
+    statement: Statement<'a>,
+    offset: usize,
+    parentheses: usize,
+    /// True within a trigger of SQLite, and within a function with `BEGIN ATOMIC`.
+    is_in_body: bool,
+}
+
+impl<'a> Splitter<'a> {
+    fn step(&mut self) -> Result<(), Refusal> {
+        let (line, offset) = (self.cursor.line, self.cursor.offset);
+        let refusal = |why| Refusal { line, why };
+        let token = self.cursor.token().ok_or(refusal("a quote or a comment has no end"))?;
+        let is_first = self.open.statement.tokens.is_empty();
+        match (token, self.kind) {
+            _ if is_blank(token) => {}
+            _ if token.starts_with("--") => self.comment(token, line)?,
+            (";", _) if self.open.can_end() => self.finish()?,
+            ("\\", DatabaseKind::Postgres) => {
+                let harmless = if is_first { PSQL_COMMANDS } else { &[] };
+                self.skip_command(harmless, "only psql can run this command; write it as SQL")?;
+            }
+            (".", DatabaseKind::Sqlite) if is_first => {
+                self.skip_command(
+                    SQLITE3_COMMANDS,
+                    "only sqlite3 can run this command; write it as SQL",
+                )?;
+            }
+            _ => {
+                if is_first {
+                    self.open.statement.line = line;
+                    self.open.offset = offset;
+                }
+                self.open.statement.sql = self.script[self.open.offset..self.cursor.offset].into();
+                self.open.push(token, self.kind);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the line of a command, and refuses it unless it is harmless.
+    fn skip_command(&mut self, harmless: &[&str], why: &'static str) -> Result<(), Refusal> {
+        let line = self.cursor.line;
+        let command = self.cursor.rest_of_line().unwrap_or_default();
+        check_one_line(command, line)?;
+        let words: Vec<_> = command.split_whitespace().collect();
+        // A backslash begins a further command.
+        if command.contains('\\') || !harmless.iter().any(|it| after(&words, it).is_some()) {
+            return Err(Refusal { line, why });
+        }
+        Ok(())
+    }
+
+    fn comment(&mut self, comment: &str, line: usize) -> Result<(), Refusal> {
+        let refusal = |why| Err(Refusal { line, why });
+        check_one_line(comment, line)?;
+        let Some(marker) = Marker::read(comment) else { return Ok(()) };
+        let is_between_statements = self.open.statement.tokens.is_empty();
+        match (self.marker, marker) {
+            (_, Marker::Variables) => {
+                return refusal("Umbel does not insert variables; write their values");
+            }
+            (_, Marker::Down) | (Some(Marker::Up), Marker::DownAfterUp) => {
+                self.finish()?;
+                while self
+                    .cursor
+                    .rest_of_line()
+                    .is_some_and(|it| Marker::read(it) != Some(Marker::Up))
+                {}
+            }
+            (Some(Marker::Up | Marker::MaybeUp), Marker::MaybeDown) | (_, Marker::DownAfterUp)
+                if is_between_statements && !self.statements.is_empty() =>
+            {
+                return refusal(
+                    "the following part may undo the migration; write `-- migrate:down` to leave it out, or remove \
+                     this comment to run it",
+                );
+            }
+            (_, Marker::Up | Marker::MaybeUp) if is_between_statements => {
+                self.marker = Some(marker)
+            }
             _ => {}
         }
-        let is_last = token == ";" && depth == 0;
-        let is_comment = token.starts_with("--") || token.starts_with("/*");
-        if !is_last && !is_comment && !token.trim_ascii().is_empty() {
-            tokens.push(token);
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<(), Refusal> {
+        let open = take(&mut self.open);
+        if !open.can_end() {
+            return Err(open
+                .statement
+                .refusal("a parenthesis or a BEGIN of this statement has no end"));
         }
-        if is_last || end == script.len() {
-            if !tokens.is_empty() {
-                statements.push(statement(&script[start..end], &tokens)?);
-            }
-            tokens.clear();
-            start = end;
+        let statement = open.statement;
+        if self.kind == DatabaseKind::Postgres && statement.begins(&["COPY"]) {
+            self.statements.extend(copy::with_rows(statement, &mut self.cursor)?);
+        } else if !statement.tokens.is_empty() {
+            self.statements.push(statement);
         }
-    }
-    Ok(statements)
-}
-
-fn statement<'a>(sql: &'a str, tokens: &[&'a str]) -> Result<Statement<'a>, &'static str> {
-    if after(tokens, "BEGIN").or(after(tokens, "START")).is_some() {
-        return Err("must not begin a transaction; move that part into a migration of its own");
-    }
-    let unique = after(tokens, "CREATE UNIQUE INDEX CONCURRENTLY");
-    let Some(rest) = after(tokens, "CREATE INDEX CONCURRENTLY").or(unique) else {
-        return Ok(Statement { sql, index: None });
-    };
-    let Some([name, _on, rest @ ..]) = after(rest, "IF NOT EXISTS") else {
-        return Err("may run again, so write CREATE INDEX CONCURRENTLY IF NOT EXISTS with a name");
-    };
-    let table = after(rest, "ONLY").unwrap_or(rest).iter().copied();
-    let table = table.take_while(|it| !["(", "*", "USING"].contains(&&*it.to_ascii_uppercase()));
-    Ok(Statement { sql, index: Some(Index { name, table: table.collect() }) })
-}
-
-/// Returns the remaining tokens if they begin with these words.
-fn after<'a, 'b>(tokens: &'b [&'a str], words: &str) -> Option<&'b [&'a str]> {
-    words.split(' ').try_fold(tokens, |tokens, word| {
-        let (first, rest) = tokens.split_first()?;
-        first.eq_ignore_ascii_case(word).then_some(rest)
-    })
-}
-
-/// Returns the length of the first token, comment or space, or `None` if it has no end.
-fn token_bytes(text: &str) -> Option<usize> {
-    let in_name = |it: char| it.is_ascii_alphanumeric() || it == '_' || !it.is_ascii();
-    match text.as_bytes() {
-        [b'-', b'-', ..] => Some(text.find(['\n', '\r']).unwrap_or(text.len())),
-        bytes @ [b'/', b'*', ..] => comment_bytes(bytes),
-        bytes @ ([b'\'' | b'"', ..] | [b'e' | b'E', b'\'', ..]) => quoted_bytes(bytes),
-        [b'$', ..] => match text[1..].trim_start_matches(in_name).strip_prefix('$') {
-            Some(body) => {
-                let tag = &text[..text.len() - body.len()];
-                Some(body.find(tag)? + 2 * tag.len())
-            }
-            None => Some(1),
-        },
-        _ => Some(text.find(|it| !in_name(it) && it != '$').unwrap_or(text.len()).max(1)),
+        Ok(())
     }
 }
 
-/// Returns the length of a comment, which may contain others.
-fn comment_bytes(text: &[u8]) -> Option<usize> {
-    let mut depth = 1;
-    let mut at = 2;
-    while depth > 0 {
-        (depth, at) = match text.get(at..at + 2)? {
-            b"/*" => (depth + 1, at + 2),
-            b"*/" => (depth - 1, at + 2),
-            _ => (depth, at + 1),
+/// Fails if a comment or a command would hide the statements that an editor shows on further lines.
+fn check_one_line(text: &str, line: usize) -> Result<(), Refusal> {
+    if text.trim_end().contains('\r') {
+        let why = "a carriage return alone does not end a line; save the file with LF or CRLF";
+        return Err(Refusal { line, why });
+    }
+    Ok(())
+}
+
+const PSQL_COMMANDS: &[&str] =
+    &["restrict", "unrestrict", "echo", "pset", "timing", "set ON_ERROR_STOP"];
+
+const SQLITE3_COMMANDS: &[&str] =
+    &["bail", "echo", "headers", "print", "timeout", "dbconfig defensive off"];
+
+impl<'a> Open<'a> {
+    fn can_end(&self) -> bool {
+        self.parentheses == 0 && !self.is_in_body
+    }
+
+    fn push(&mut self, token: &'a str, kind: DatabaseKind) {
+        let previous = self.statement.tokens.last().copied().unwrap_or_default();
+        let is = |last: &str, word: &str| {
+            previous.eq_ignore_ascii_case(last) && token.eq_ignore_ascii_case(word)
         };
-    }
-    Some(at)
-}
-
-/// Returns the length of a string or a quoted name. A backslash escapes only in the form `E'..'`.
-fn quoted_bytes(text: &[u8]) -> Option<usize> {
-    let has_escapes = text[0].is_ascii_alphabetic();
-    let mut at = 1 + usize::from(has_escapes);
-    let quote = text[at - 1];
-    loop {
-        let byte = *text.get(at)?;
-        if byte == quote && text.get(at + 1) != Some(&quote) {
-            return Some(at + 1);
+        self.statement.tokens.push(token);
+        match (token, kind) {
+            ("(", _) => self.parentheses += 1,
+            (")", _) => self.parentheses = self.parentheses.saturating_sub(1),
+            // The END of a CASE follows no semicolon.
+            _ if is(";", "END") || is("ATOMIC", "END") => self.is_in_body = false,
+            (_, DatabaseKind::Postgres) if is("BEGIN", "ATOMIC") && self.parentheses == 0 => {
+                self.is_in_body = self.statement.has(&["FUNCTION", "PROCEDURE"]);
+            }
+            (_, DatabaseKind::Sqlite) if token.eq_ignore_ascii_case("TRIGGER") => {
+                self.is_in_body |= ["CREATE", "TEMP", "TEMPORARY"].iter().any(|it| is(it, token));
+            }
+            _ => {}
         }
-        at += if byte == quote || (has_escapes && byte == b'\\') { 2 } else { 1 };
     }
 }

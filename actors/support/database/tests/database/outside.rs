@@ -90,7 +90,7 @@ async fn a_script_that_cannot_be_repeated_is_refused(url: String) {
         ["CREATE INDEX CONCURRENTLY ON paid (id)", "SELECT 1; begin", "SELECT 'a", "/*/", "$a$"]
     {
         let why = database.migrate("shop", &script(sql)).await.unwrap_err();
-        assert!(matches!(why, MigrateError::List { .. }), "{why}");
+        assert!(matches!(why, MigrateError::Script { .. }), "{why}");
     }
 }
 

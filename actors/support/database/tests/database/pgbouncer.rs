@@ -113,6 +113,8 @@ async fn a_database_does_not_open_in_another_schema_than_that_of_its_url() {
     ] {
         admin.pool().execute(sql).await.unwrap();
     }
+    let own = open(&format!("{}&options=-csearch_path%3Dpublic", server.url("own")), |_| {}).await;
+    own.pool().execute("CREATE SCHEMA one").await.unwrap();
     let Some(bouncer) = PgBouncer::start(&direct, &format!("{IGNORED},options")) else { return };
     let opened = async |url: &str, options: &str| {
         let mut url = url::Url::parse(url).unwrap();
@@ -133,9 +135,9 @@ async fn a_database_does_not_open_in_another_schema_than_that_of_its_url() {
     opened(&bouncer.url, "-c search_path=missing,public").await.unwrap_err();
     let log = log_of(async {
         opened(&bouncer.url, "-c search_path=public -c lock_timeout=5").await.unwrap();
-        opened(direct.as_str(), r#"-c search_path="Not,""yet",public"#).await.unwrap();
     });
     let log = log.await;
     assert!(log.contains("may ignore the setting `lock_timeout`"), "{log}");
-    assert!(log.contains("schema `Not,\"yet` is missing"), "{log}");
+    let why = opened(direct.as_str(), r#"-c search_path="Not,""yet",public"#).await.unwrap_err();
+    assert!(why.to_string().contains("schema `Not,\"yet`, which is missing"), "{why}");
 }

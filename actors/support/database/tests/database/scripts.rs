@@ -97,12 +97,14 @@ async fn each_form_of_a_script_runs_once(url: String) {
 
 async fn a_failure_names_its_line_and_undoes_the_commits_of_the_script(url: String) {
     let database = single(&url).await;
-    for wrong in ["INSERT INTO nowhere VALUES (1)", "NONSENSE", "INSERT INTO once VALUES (1), (1)"] {
+    for wrong in ["INSERT INTO nowhere VALUES (1)", "NONSENSE", "INSERT INTO once VALUES (1), (1)"]
+    {
         let sql = format!(
             "-- größer\nBEGIN;\nRAISE;\nCOMMIT;\nCREATE TABLE once\n(n INT UNIQUE); SELECT 'äöü';\n\n{wrong};\nSELECT 1"
         );
         let why = database.migrate("shop", &[PRICE, script(2, &sql)]).await.unwrap_err();
         assert!(why.to_string().contains("failed at line 8 and was rolled back"), "{why}");
+        assert_eq!(why.to_string().matches("at line").count(), 1, "{why}");
         assert_eq!(text(&database, "SELECT cents FROM price").await, "25");
     }
 }
@@ -175,7 +177,8 @@ async fn settings_of_postgres_end_with_their_script(url: String) {
     let changes = "CREATE SCHEMA IF NOT EXISTS app; SET search_path TO app; SET TIME ZONE 'Asia/Tokyo';
         SET lock_timeout = 7; SET idle_in_transaction_session_timeout = '1h'; SET app.tenant = 'acme';
         CREATE TEMP TABLE scratch (n INT); SET SESSION AUTHORIZATION pg_monitor; SET ROLE pg_read_all_stats";
-    let migrations = [script(1, changes), script(2, changes), script(3, "INSERT INTO paid VALUES (1)")];
+    let migrations =
+        [script(1, changes), script(2, changes), script(3, "INSERT INTO paid VALUES (1)")];
     assert_eq!(database.migrate("shop", &migrations).await.unwrap().ran, [1, 2, 3]);
     assert_eq!((text(&database, session).await, paid(&database).await), (before, 1));
 }
@@ -207,13 +210,15 @@ async fn a_script_that_would_hide_the_history_from_the_next_start_is_rolled_back
         let why = database.migrate("shop", &[PRICE, script(2, sql)]).await.expect_err(sql);
         assert!(why.to_string().contains("rolled back: it makes"), "{why}");
     }
-    let appends = script(2, "CREATE SCHEMA app; ALTER DATABASE postgres SET search_path = public, app");
+    let appends =
+        script(2, "CREATE SCHEMA app; ALTER DATABASE postgres SET search_path = public, app");
     assert_eq!(database.migrate("shop", &[PRICE, appends]).await.unwrap().ran, [2]);
 }
 
 #[tokio::test]
 async fn behind_a_pooler_a_setting_outside_a_transaction_is_refused() {
     let Some(server) = Server::start() else { return };
+    single(server.url("postgres").as_str()).await.close().await.unwrap();
     let Some(bouncer) = PgBouncer::start(&server.url("postgres"), IGNORED) else { return };
     let database = single(&bouncer.url).await;
     let outside = script(1, "SELECT 1;\nSET work_mem = '9MB'").outside_transaction();

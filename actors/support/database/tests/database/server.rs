@@ -187,7 +187,8 @@ async fn a_program_with_nothing_to_migrate_can_use_a_replica() {
     let replica = Database::open(url.as_str()).await.unwrap();
     assert_eq!(replica.migrate("catalog", ITEM).await.unwrap().version, Some(1));
     assert_eq!(replica.migrate("ordering", &[]).await.unwrap().version, None);
-    let why = replica.migrate("ordering", ITEM).await.unwrap_err();
+    let orders = [Migration::new(1, "orders", "CREATE TABLE placed (item TEXT)")];
+    let why = replica.migrate("ordering", &orders).await.unwrap_err();
     assert!(why.to_string().contains("read-only transaction"), "{why}");
     replica.close().await.unwrap();
 }

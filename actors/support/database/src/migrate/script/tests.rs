@@ -1,77 +1,49 @@
-use super::Script;
+use super::{Mode, Script};
+use crate::url::DatabaseKind::{self, Postgres, Sqlite};
+
+fn request(sql: &str, kind: DatabaseKind) -> String {
+    Script::read(sql, kind, Mode::Transaction).expect(sql).request()
+}
 
 #[test]
-fn the_foreign_keys_pragma_is_found_in_each_form() {
-    for sql in [
-        "PRAGMA foreign_keys=OFF",
-        "-- no keys\npragma Foreign_Keys = off;",
-        "/* a; * / b **/ SELECT 1; PRAGMA main.foreign_keys(0);",
-        "SELECT 'it''s; --'; PRAGMA \"foreign_keys\" = 'no'",
-        "PRAGMA foreign_keys = false;\r\nCREATE TABLE a (b)",
-        "PRAGMA foreign_keys=OFF; DROP TABLE a; PRAGMA foreign_keys=ON",
+fn a_request_keeps_the_lines_of_its_statements() {
+    let sql = "\u{feff}-- a\nBEGIN;\nA -- b\n; B;\nCOPY t FROM stdin;\n1\n\\N\n\\.\nC\nD;\nCOMMIT";
+    let rows = "INSERT INTO t OVERRIDING SYSTEM VALUE VALUES\n(E'1'),\n(NULL);";
+    assert_eq!(request(sql, Postgres), format!("\n\nA;\nB;\n{rows}\n\nC\nD;"));
+}
+
+#[test]
+fn the_end_of_a_body_is_no_commit() {
+    for (sql, kind) in [
+        (
+            "CREATE TEMP TRIGGER t AFTER DELETE ON a BEGIN SELECT CASE WHEN 1 THEN 2 END; END",
+            Sqlite,
+        ),
+        ("CREATE PROCEDURE p() BEGIN ATOMIC SELECT 1 AS end; END", Postgres),
+        ("CREATE PROCEDURE p() BEGIN ATOMIC END", Postgres),
+        ("SELECT 1 case, begin atomic", Postgres),
+        ("SELECT [a;], `b;`, 'c\\'", Sqlite),
+        ("DROP TRIGGER t", Sqlite),
     ] {
-        assert!(Script::read(sql).switches_foreign_keys_off(), "{sql}");
-    }
-    for sql in [
-        "",
-        "PRAGMA",
-        "PRAGMA foreign_keys",
-        "PRAGMA foreign_keys=ON",
-        "PRAGMA foreign_keys(1)",
-        "PRAGMA foreign_key_check",
-        "PRAGMA defer_foreign_keys=OFF",
-        "-- PRAGMA foreign_keys=OFF",
-        "/* PRAGMA foreign_keys=OFF; */ SELECT 1",
-        "INSERT INTO a VALUES ('; PRAGMA foreign_keys=OFF;')",
-        "INSERT INTO a VALUES ('never closed; PRAGMA foreign_keys=OFF;",
-    ] {
-        assert!(!Script::read(sql).switches_foreign_keys_off(), "{sql}");
+        assert_eq!(request(&format!("BEGIN;{sql};END"), kind), format!("{sql};"));
     }
 }
 
 #[test]
-fn dropped_tables_are_distinguished_from_replaced_ones() {
-    let script = Script::read(
-        "CREATE TABLE new_item (a); DROP TABLE \"Item\"; ALTER TABLE new_item RENAME TO item;
-         drop table if exists main.[old ones]; ALTER TABLE töpfe RENAME TO `pots`;
-         ALTER TABLE kept RENAME COLUMN a TO b; DROP INDEX by_name",
-    );
-    assert!(script.drops());
-    for (table, removed, gone) in [
-        ("item", true, false),
-        ("ITEM", true, false),
-        ("new_item", true, false),
-        ("old ones", true, true),
-        ("töpfe", true, false),
-        ("pots", false, false),
-        ("kept", false, false),
-        ("by_name", false, false),
-    ] {
-        assert_eq!((script.removes(table), script.ends_without(table)), (removed, gone), "{table}");
-    }
-    assert!(!Script::read("DROP INDEX a; ALTER TABLE a RENAME TO b").drops());
+fn a_comment_within_a_statement_is_no_heading() {
+    let sql = "CREATE TABLE vote (\nyes INT, -- up\nno INT -- down\n);";
+    assert_eq!(request(sql, Sqlite), sql);
 }
 
 #[test]
-fn a_foreign_key_to_a_removed_table_is_found() {
-    for (sql, refers) in [
-        ("CREATE TABLE b (a REFERENCES A (id)); DROP TABLE a", true),
-        ("ALTER TABLE b ADD COLUMN a references \"a\"; DROP TABLE a", true),
-        ("CREATE TABLE b (a REFERENCES a); DROP TABLE c", false),
-        ("INSERT INTO b VALUES ('REFERENCES', a); DROP TABLE a", false),
-    ] {
-        assert_eq!(Script::read(sql).refers_to_removed(), refers, "{sql}");
+fn no_beginning_of_a_dump_causes_a_panic() {
+    let postgres = include_str!("../../../tests/database/dumps/postgres.sql");
+    let sqlite = include_str!("../../../tests/database/dumps/sqlite.sql");
+    for (end, _) in postgres.char_indices() {
+        drop(Script::read(&postgres[..end], Postgres, Mode::Outside));
     }
-}
-
-#[test]
-fn a_change_of_the_journal_mode_is_found() {
-    for (sql, leaves) in [
-        ("PRAGMA journal_mode = DELETE", true),
-        ("PRAGMA main.journal_mode(off)", true),
-        ("PRAGMA journal_mode=WAL", false),
-        ("PRAGMA journal_mode", false),
-    ] {
-        assert_eq!(Script::read(sql).leaves_wal(), leaves, "{sql}");
+    let first = sqlite.find("CREATE").unwrap() + 1;
+    for (end, _) in sqlite[..sqlite.rfind("COMMIT").unwrap()].char_indices().skip(first) {
+        Script::read(&sqlite[..end], Sqlite, Mode::Transaction).expect_err("the dump is cut off");
     }
 }

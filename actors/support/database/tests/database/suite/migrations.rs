@@ -1,9 +1,8 @@
 //! Migrations run once, in order, and completely or not at all, even if several programs migrate.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use umbel_database::__private::migrate_module;
+use umbel_database::__private::{Program, migrate_module};
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{Ahead, Database, DatabaseKind, MigrateError, Migrated, Migration};
 
@@ -22,10 +21,10 @@ pub(crate) async fn all(fixture: &Fixture) {
     modules_have_separate_migrations(fixture).await;
     a_renamed_module_runs_only_its_new_migrations(fixture).await;
     a_history_is_not_taken_from_a_present_module_or_from_one_that_differs(fixture).await;
+    a_migration_that_has_run_in_another_module_is_refused(fixture).await;
     a_changed_or_missing_or_late_migration_is_refused_by_name(fixture).await;
     an_older_version_of_a_program_is_accepted(fixture).await;
     a_failed_migration_is_rolled_back(fixture).await;
-    a_migration_that_ends_its_transaction_is_detected(fixture).await;
     a_migration_with_a_statement_that_cannot_run_in_a_transaction_is_rolled_back(fixture).await;
     when_several_programs_migrate_each_migration_runs_once(fixture).await;
     migrating_times_out_when_another_program_holds_the_lock(fixture).await;
@@ -73,7 +72,8 @@ async fn migrations_run_once_and_in_order(fixture: &Fixture) {
 
 /// Migrates a module of a program that has the named ones, and returns the numbers that have run.
 async fn ran(database: &Database, program: &[&str], migrations: &[Migration]) -> Vec<u32> {
-    let names: BTreeSet<_> = program.iter().map(|it| (*it).to_owned()).collect();
+    let names: Program =
+        program.iter().map(|it| ((*it).to_owned(), Some(migrations.to_vec()))).collect();
     migrate_module(database, program[0], migrations, &names).await.unwrap().ran
 }
 
@@ -97,6 +97,30 @@ async fn a_history_is_not_taken_from_a_present_module_or_from_one_that_differs(f
     assert_eq!(ran(&database, &["first"], &[SHARED]).await, [1]);
     assert_eq!(ran(&database, &["second", "first"], &[SHARED]).await, [1]);
     assert_eq!(migrated(database.migrate("third", &[SHARED]).await), (vec![1], Some(1)));
+    database.close().await.unwrap();
+}
+
+async fn a_migration_that_has_run_in_another_module_is_refused(fixture: &Fixture) {
+    const MILK: Migration = Migration::new(1, "milk", "INSERT INTO item (name) VALUES ('milk')");
+    let database = fixture.open().await;
+    database.migrate("catalog", &[ITEM, TEA]).await.unwrap();
+    let drinks = [MILK, Migration::new(7, TEA.name(), TEA.sql(database.kind()))];
+    // The former module has lost the migration, runs elsewhere, or was removed.
+    let programs = [
+        Program::from([("catalog".into(), Some(vec![ITEM]))]),
+        Program::from([("catalog".into(), None)]),
+        Program::new(),
+    ];
+    let mut results = vec![database.migrate("drinks", &drinks).await];
+    for program in programs {
+        results.push(migrate_module(&database, "drinks", &drinks, &program).await);
+    }
+    for result in results {
+        let is_refused =
+            matches!(result, Err(MigrateError::Moved { version: 7, former_version: 2, .. }));
+        assert!(is_refused, "{result:?}");
+    }
+    assert_eq!(items(&database).await, ["tea"]);
     database.close().await.unwrap();
 }
 
@@ -183,22 +207,6 @@ async fn a_failed_migration_is_rolled_back(fixture: &Fixture) {
         migrated(database.migrate("catalog", &[ITEM, TEA, PRICE]).await),
         (vec![2, 4], Some(4))
     );
-    database.close().await.unwrap();
-}
-
-async fn a_migration_that_ends_its_transaction_is_detected(fixture: &Fixture) {
-    let database = fixture.open().await;
-    let ends = Migration::new(
-        1,
-        "ends",
-        "CREATE TABLE half (a BIGINT); COMMIT; CREATE TABLE rest (a BIGINT)",
-    );
-    let why = database.migrate("catalog", &[ends]).await.unwrap_err();
-    assert!(matches!(&why, MigrateError::Ends { version: 1, .. }), "{why:?}");
-    assert!(why.to_string().contains("remove COMMIT and ROLLBACK"), "{why}");
-    let history = sqlx::query_scalar::<_, i64>("SELECT COUNT(*) FROM umbel_migrations");
-    assert_eq!(history.fetch_one(database.pool()).await.unwrap(), 0);
-    assert_eq!(migrated(database.migrate("catalog", &[ITEM]).await), (vec![1], Some(1)));
     database.close().await.unwrap();
 }
 
