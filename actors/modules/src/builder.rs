@@ -212,7 +212,7 @@ impl RuntimeBuilder {
     /// layers.
     ///
     /// Each call wraps the earlier ones, as with axum's `Router::layer`. So the last layer sees a request first.
-    /// The request's path lacks the module's prefix there, and [`OriginalUri`](axum::extract::OriginalUri) has it.
+    /// A layer sees the request's whole path. For the module's route `/`, that is the prefix without a last slash.
     ///
     /// These layers do not see the errors of the server itself, such as the 504 of a deadline. For CORS, use `AppBuilder::layer`.
     #[cfg(feature = "http")]

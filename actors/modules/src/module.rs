@@ -71,7 +71,10 @@ pub trait Module: Send + Sync + 'static {
     }
 
     /// Returns the path under which the module's routes are mounted. Default: `/` followed by the
-    /// module's name. It may be `/`, and modules may share it as long as their routes differ.
+    /// module's name.
+    ///
+    /// If the module has [`routes`](Module::routes), no other module may have a prefix or a route at or below this
+    /// path. Only `/` can be shared, as long as the routes differ.
     #[cfg(feature = "http")]
     fn prefix(&self) -> String {
         format!("/{}", self.name())

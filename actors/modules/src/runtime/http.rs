@@ -1,6 +1,7 @@
 //! The HTTP servers of a runtime: one for the modules' routes, and one for the admin API.
 
 mod cut_off;
+mod whole_path;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -123,21 +124,21 @@ impl Http {
         let routers = routers
             .into_iter()
             .filter(|(_, router)| Group::is_needed(router))
-            .map(|(prefix, router)| (prefix, self.with_layers(instance, router)));
+            .map(|(prefix, router)| (prefix.clone(), self.with_layers(instance, &prefix, router)));
         // axum panics at a `route_layer` on a router that has only a fallback.
         let routers: Vec<_> = contained::run(|| routers.collect())
             .map_err(|why| refused(Failure::new(format!("`routes_through` failed: {why}"))))?;
         Ok((!routers.is_empty()).then_some(PreparedRoutes(routers)))
     }
 
-    fn with_layers(&self, instance: &Instance, router: Router) -> Router {
+    fn with_layers(&self, instance: &Instance, prefix: &str, router: Router) -> Router {
         let owner = Arc::new(RouteOwner {
             status: instance.status().clone(),
             is_held: instance.is_held(),
             context: instance.context.clone(),
         });
         let router = router.layer(from_fn(move |request, next| owner.clone().serve(request, next)));
-        self.layers.iter().fold(router, |router, layer| layer(router))
+        whole_path::through(&self.layers, prefix, router)
     }
 
     /// Mounts the routes of an instance in place of those that were mounted before. Returns the
@@ -162,8 +163,9 @@ impl Http {
     }
 
     /// Makes the routes of a module that is not loaded answer 503 until they are mounted.
-    pub(super) fn reserve(&self, module: &str, prepared: &PreparedRoutes) {
-        Group::new(&self.routes, module).reserve(&prepared.0);
+    pub(super) fn reserve(&self, module: &str, prepared: &PreparedRoutes) -> Result<(), LoadError> {
+        let reserved = Group::new(&self.routes, module).reserve(&prepared.0);
+        reserved.map_err(|why| LoadError::Mount { module: module.to_owned(), why })
     }
 
     /// Returns the routes that are mounted.

@@ -65,7 +65,7 @@ impl Shared {
             if let Some(routes) = &routes {
                 self.serve_by_default(&module).await?;
                 if instance.context.is_optional() {
-                    self.http.reserve(&module, routes);
+                    self.http.reserve(&module, routes)?;
                 }
             }
             let loaded = Loaded::new(module.clone(), instance);

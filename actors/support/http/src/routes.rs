@@ -104,8 +104,7 @@ pub enum MountError {
         /// The reason.
         why: &'static str,
     },
-    /// A router is already mounted at this prefix, or at one above or below it. Two modules get this
-    /// error only if they also have the same route, or a fallback at the same prefix.
+    /// A router is already mounted at this prefix, or at one above or below it.
     #[error("cannot mount {prefix}: {by} is already mounted; unmount or replace it first")]
     Taken {
         /// The prefix.
@@ -129,7 +128,7 @@ pub enum MountError {
         /// The prefix.
         prefix: String,
     },
-    /// A module already has one of the routes or the fallback, and at least one of the two routers is at `/`.
+    /// Another module has the same route or fallback, or one module's paths lie within those of the other.
     #[error("its routes conflict with those of module '{module}': {why}")]
     #[non_exhaustive]
     Conflict {

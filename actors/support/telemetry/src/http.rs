@@ -98,8 +98,6 @@ impl HttpTraces {
     }
 
     /// Excludes requests to these exact paths, for example health checks. They have no span. Each call adds paths.
-    ///
-    /// Inside `routes_through`, a request's path lacks the module's prefix, so leave that out.
     #[must_use]
     pub fn except<P: Into<String>>(mut self, paths: impl IntoIterator<Item = P>) -> Self {
         let added = paths.into_iter().map(Into::into);

@@ -1,13 +1,16 @@
-//! Routers whose prefixes may overlap, as long as their routes differ.
+//! The routers of modules, which share the root.
+//!
+//! **Invariant:** no group has a route within the prefix of another one, or below a fallback that another one has nested.
+//! The layers of that group would seem to guard the route, and would never see its requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Router;
 use axum::http::{Method, Uri};
 
 use super::index::{Index, handlers, has_fallback};
-use super::table::{PREFIX_BYTES_MAX, ROUTES_MAX, overlap};
+use super::table::{PREFIX_BYTES_MAX, ROUTES_MAX, is_within};
 use super::{Found, Generation, MountError, RESERVED, Retired, Routes, check_prefix};
 
 const ROOT: &str = "/";
@@ -30,7 +33,7 @@ impl Group {
         router.has_routes() || has_fallback(router) || handlers(router) > handlers(&Router::new())
     }
 
-    /// Replaces all routers in one step. Each new one comes with its prefix.
+    /// Replaces all routers in one step. Each new one comes with its prefix, and only one with another than the root.
     ///
     /// # Errors
     /// Returns an error if a prefix is invalid or a route is taken. The table is then unchanged.
@@ -40,15 +43,13 @@ impl Group {
                 let mut groups = table.groups.clone();
                 let old = groups.remove(|entry| entry.group == self.name);
                 for (prefix, router) in routers {
+                    groups.insert(&self.name, prefix, router)?;
                     if old.iter().all(|entry| *entry.prefix != **prefix) {
                         // The group takes the place of those that were suspended here.
                         groups.remove(|it| {
-                            it.generation.is_none()
-                                && !it.is_reserved
-                                && overlap(&it.prefix, prefix)
+                            it.generation.is_none() && !it.is_reserved && *it.prefix == **prefix
                         });
                     }
-                    groups.insert(&self.name, prefix, router)?;
                 }
                 groups.update_index();
                 table.groups = groups;
@@ -58,23 +59,29 @@ impl Group {
     }
 
     /// Makes the paths of these routers get status 503 until a group with this name or with a
-    /// conflicting route is mounted. A router that could not be mounted is left out.
-    pub fn reserve(self, routers: &[(String, Router)]) {
+    /// conflicting route is mounted.
+    ///
+    /// # Errors
+    /// Returns the error of [`replace`](Self::replace).
+    pub fn reserve(self, routers: &[(String, Router)]) -> Result<(), MountError> {
         // The old routers are returned, so that they are dropped outside the table's lock.
-        self.routes.change(|table| {
-            let groups = &mut table.groups;
-            let old = groups.remove(|entry| entry.group == self.name);
-            for (prefix, router) in routers {
-                // `replace` reports the same error later.
-                let _ = groups.insert(&self.name, prefix, router);
-            }
-            for entry in groups.entries.values_mut().flatten().filter(|it| it.group == self.name) {
-                entry.generation = None;
-                entry.is_reserved = true;
-            }
-            groups.update_index();
-            old
-        });
+        self.routes
+            .change(|table| {
+                let mut groups = table.groups.clone();
+                let old = groups.remove(|entry| entry.group == self.name);
+                for (prefix, router) in routers {
+                    groups.insert(&self.name, prefix, router)?;
+                }
+                let entries = groups.entries.values_mut().flatten();
+                for entry in entries.filter(|it| it.group == self.name) {
+                    entry.generation = None;
+                    entry.is_reserved = true;
+                }
+                groups.update_index();
+                table.groups = groups;
+                Ok(old)
+            })
+            .map(drop)
     }
 
     /// Unmounts the routers. Their paths get status 503 until other routers take their place.
@@ -119,6 +126,8 @@ struct Entry {
     index: Index,
     has_fallback: bool,
     inner_fallbacks: Index,
+    /// The prefix, or at the root the patterns of the routes and nested fallbacks.
+    paths: Arc<BTreeSet<String>>,
     /// `None` if the group is suspended.
     generation: Option<Arc<Generation>>,
     /// True if the group is still to be mounted. Sharing its prefix does not take its place.
@@ -126,7 +135,7 @@ struct Entry {
 }
 
 impl Groups {
-    /// Returns the router that has a route for the request, or else the one with the longest prefix.
+    /// Returns the router that has a route for the request, or else the nearest one.
     pub(super) fn find(&self, method: &Method, uri: &Uri, is_incomplete: bool) -> Option<Found> {
         let path = uri.path();
         let mut above = self.above(path);
@@ -156,9 +165,12 @@ impl Groups {
         (has_fallback || !(is_incomplete || is_suspended_root)).then(|| nearest.found())
     }
 
-    /// Returns the entries whose prefix is `path` or above it.
+    /// Returns the entries whose prefix is `path` or above it. Within a group's prefix, these are only its own.
     fn above<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a Entry> {
-        prefixes(path).chain([ROOT]).filter_map(|prefix| self.entries.get(prefix)).flatten()
+        let entries = prefixes(path).chain([ROOT]).filter_map(|it| self.entries.get(it)).flatten();
+        let mut entries = entries.peekable();
+        let owner = entries.peek().copied().filter(|it| *it.prefix != *ROOT);
+        entries.filter(move |entry| owner.is_none_or(|owner| owner.group == entry.group))
     }
 
     fn all(&self) -> impl Iterator<Item = &Entry> {
@@ -174,7 +186,9 @@ impl Groups {
         self.inserted += 1;
         let new = Entry::new(self.inserted, group, prefix, router)?;
         let is_full = self.all().count() >= ROUTES_MAX;
-        self.remove(|old| old.generation.is_none() && (is_full || new.check(old).is_err()));
+        self.remove(|old| {
+            old.generation.is_none() && (is_full || new.check(old).is_err()) && !old.keeps_out(&new)
+        });
         if self.all().count() >= ROUTES_MAX {
             return Err(MountError::Full { prefix: prefix.into() });
         }
@@ -231,6 +245,10 @@ impl Entry {
         let generation = Some(Generation::new(&prefix, router.clone()));
         let has_fallback = has_fallback(router);
         let inner_fallbacks = Index::with_inner_fallbacks(&prefix, router);
+        let mut paths = BTreeSet::from([prefix.to_string()]);
+        if *prefix == *ROOT {
+            paths = inner_fallbacks.patterns();
+        }
         let group = group.clone();
         Ok(Self {
             number,
@@ -239,6 +257,7 @@ impl Entry {
             index,
             has_fallback,
             inner_fallbacks,
+            paths: Arc::new(paths),
             generation,
             is_reserved: false,
         })
@@ -254,21 +273,36 @@ impl Entry {
         }
     }
 
+    /// Returns a path of this entry that belongs to another group, by its prefix or by a nested fallback.
+    fn path_within(&self, outer: &Self) -> Option<&String> {
+        let mut paths = self.paths.iter().filter(|_| self.group != outer.group);
+        match &*outer.prefix {
+            ROOT => paths.find(|path| outer.inner_fallbacks.has_fallback_below(path)),
+            prefix => paths.find(|path| is_within(path, prefix)),
+        }
+    }
+
+    /// Returns whether this suspended entry still refuses a new one, which would have a part of its paths.
+    fn keeps_out(&self, new: &Self) -> bool {
+        new.path_within(self).is_some() && (self.is_reserved || self.path_within(new).is_none())
+    }
+
     /// Returns an error if both entries claim the same requests.
     fn check(&self, other: &Self) -> Result<(), MountError> {
-        let (own, others) = (&*self.prefix, &*other.prefix);
-        let has_root = own == ROOT || others == ROOT;
-        let conflict = |why: String| {
-            if has_root {
-                MountError::Conflict { module: (*other.group).into(), why }
-            } else {
-                MountError::Taken { prefix: own.into(), by: others.into() }
+        let conflict = |why| MountError::Conflict { module: (*other.group).into(), why };
+        for (inner, outer) in [(self, other), (other, self)] {
+            if let Some(path) = inner.path_within(outer) {
+                return Err(conflict(format!(
+                    "{path} lies within the paths of '{}', whose layers would not guard it; move it, or \
+                     give both modules routes with whole paths, and guard those by `AppBuilder::layer`",
+                    outer.group
+                )));
             }
-        };
-        if own == others && self.has_fallback && other.has_fallback {
-            return Err(conflict(format!("both have a fallback at {own}")));
         }
-        if has_root || overlap(own, others) {
+        if self.prefix == other.prefix && self.has_fallback && other.has_fallback {
+            return Err(conflict(format!("both have a fallback at {}", self.prefix)));
+        }
+        if *self.prefix == *ROOT || *other.prefix == *ROOT {
             other.index.clone().merge(&self.index).map_err(conflict)?;
         }
         Ok(())

@@ -3,6 +3,7 @@
 //! axum does not list the routes of a router. So an index is a copy of it in which each handler is
 //! replaced by one that returns the router's number. axum then matches paths and finds conflicts.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
@@ -59,6 +60,13 @@ impl Index {
     pub(super) fn has_fallback_below(&self, path: &str) -> bool {
         let Ok(unrouted) = format!("{path}/!/!/!/!/!/!/!/!/!/!/!/!").parse() else { return false };
         self.find(&Method::GET, unrouted).is_some_and(|found| found.pattern.is_none())
+    }
+
+    /// Returns the patterns of all routes and nested fallbacks, sorted. axum shows them only in `Debug`.
+    pub(super) fn patterns(&self) -> BTreeSet<String> {
+        let description = format!("{:?}", self.0);
+        let quoted = description.split(": \"").skip(1).filter_map(|it| it.split('"').next());
+        quoted.filter(|it| it.starts_with('/')).map(str::to_owned).collect()
     }
 
     /// Returns the routes of both indexes, or axum's description of their conflict.

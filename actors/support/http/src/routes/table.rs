@@ -78,7 +78,7 @@ fn order(one: &str, other: &str) -> Ordering {
     one.bytes().chain(slash()).cmp(other.bytes().chain(slash()))
 }
 
-fn is_within(path: &str, prefix: &str) -> bool {
+pub(super) fn is_within(path: &str, prefix: &str) -> bool {
     path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
