@@ -178,7 +178,7 @@ pub struct HttpConfig {
     pub connections: Option<NonZeroUsize>,
     /// Maximum number of [clients that read feeds](umbel_http::HttpServerBuilder::readers).
     pub readers: Option<NonZeroUsize>,
-    /// The only [foreign origins](umbel_http::HttpServerBuilder::origins) that may open WebSockets.
+    /// The [foreign origins](umbel_http::HttpServerBuilder::origins) that may open WebSockets. Default: none.
     pub origins: Option<Vec<String>>,
     /// Maximum time until the response to a request begins.
     #[serde(default, deserialize_with = "optional_duration")]

@@ -31,6 +31,10 @@ pub struct Progress {
     pub client_id: Option<Position>,
     /// The error that has ended a feed since the stream's last item. An adapter may have dropped it.
     pub error: Option<FeedError>,
+    /// True if a watch or a presence has yielded an item. Such a feed begins with its current state.
+    pub has_state: bool,
+    /// True if the stream has polled a member of a room.
+    pub has_member: bool,
     /// The feed of events that was polled last.
     polled: Option<Weak<Provenance>>,
     owner: Owner,
@@ -97,6 +101,16 @@ impl Progress {
     /// Reports that the feed now yields an event of its history.
     pub fn report_history() {
         report(|progress| progress.history += 1);
+    }
+
+    /// Reports that a watch or a presence now yields an item.
+    pub(crate) fn report_state() {
+        report(|progress| progress.has_state = true);
+    }
+
+    /// Reports that a member of a room is polled.
+    pub(super) fn report_member() {
+        report(|progress| progress.has_member = true);
     }
 
     /// Returns the polled feed's own part of a start that may have come from a client's id.

@@ -24,7 +24,7 @@ use super::routed_ask::RoutedAsk;
 use super::watchers::Signal;
 use super::{AnswerOf, Call, Error, Interface, Invocation, Method, Responder, Target};
 use crate::address::Address;
-use crate::live::{Feed, FeedError};
+use crate::live::{Feed, FeedError, Progress};
 use crate::system::System;
 
 const WATCHES_ITSELF: &str =
@@ -84,7 +84,7 @@ fn answers(source: Arc<dyn Source>) -> BoxStream<'static, Result<Arc<dyn AnyAnsw
             Some((answer, (watch, cursor)))
         })
     });
-    read.try_flatten().boxed()
+    read.try_flatten().inspect_ok(|_| Progress::report_state()).boxed()
 }
 
 impl<A: Interface, M: Method<A> + Watchable + Clone> Source for Watched<A, M>

@@ -17,6 +17,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures_util::FutureExt;
 use serde_json::{Value, json};
+use umbel_http::__private::CancelAtHangUp;
 use umbel_trail::__private::digest;
 
 use self::answer::Failure;
@@ -62,6 +63,7 @@ fn described(id: &str) -> Value {
 
 async fn complete(
     State((agents, attempts)): State<(Agents, Arc<Attempts>)>,
+    _: CancelAtHangUp,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Failure> {

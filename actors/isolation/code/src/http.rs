@@ -19,6 +19,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use umbel_confine::__private::is_private;
 use umbel_derive::DebugAsDisplay;
+use umbel_http::__private::CancelAtHangUp;
 use umbel_http::{Bearer, BearerError, HttpOptions, HttpServer, Metrics, Routes, StartError};
 use umbel_secret::Secret;
 
@@ -156,6 +157,8 @@ async fn admit_private(
 /// Answers each executed run with the status 200, because coze-loop would execute it again otherwise.
 async fn run(
     State(service): State<Arc<Service>>,
+    // A run keeps nothing, so without its client it would only take a worker from other runs.
+    _: CancelAtHangUp,
     request: Request,
 ) -> Result<Json<Value>, Refusal> {
     let run = parse(request).await?;

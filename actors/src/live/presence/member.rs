@@ -13,6 +13,7 @@ use super::change::{Change, MemberId};
 use super::reader::Reader;
 use super::value;
 use crate::live::error::FeedError;
+use crate::live::progress::Progress;
 
 /// A member of a room. It leaves when this is dropped.
 ///
@@ -73,6 +74,7 @@ impl<V: DeserializeOwned + Send + Sync + 'static> Stream for Member<V> {
         if self.has_ended {
             return Poll::Ready(None);
         }
+        Progress::report_member();
         let item = ready!(self.reader.poll_change(cx));
         self.has_ended = item.is_err();
         Poll::Ready(Some(item))

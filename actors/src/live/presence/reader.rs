@@ -15,6 +15,7 @@ use super::table::User;
 use super::value::{self, Value};
 use crate::codec::DecodeError;
 use crate::live::error::FeedError;
+use crate::live::progress::Progress;
 
 /// A user of a room with its place in the room's log. Dropping it removes the user.
 pub(super) struct Reader {
@@ -69,6 +70,7 @@ impl Reader {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Change<V>, FeedError>> {
         let read = ready!(self.poll_read(cx, |list| list.is::<BTreeMap<MemberId, V>>()))?;
+        Progress::report_state();
         Poll::Ready(Ok(match read {
             Read::Change(id, value) => match value.and_then(|it| self.decode(&it)) {
                 Some(value) => Change::Joined { id, value },

@@ -4,6 +4,7 @@ mod detached;
 mod http1;
 mod http2;
 mod paced_body;
+mod responder;
 mod upgrade;
 
 use std::future::pending;
@@ -13,22 +14,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use axum::extract::ConnectInfo;
-use hyper::body::Incoming;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+pub use self::responder::CancelAtHangUp;
 pub use self::upgrade::UpgradeEnd;
 use crate::dispatch::Dispatch;
 use crate::options::HttpOptions;
 use crate::phase::Phases;
-use crate::request_body::RequestBody;
 use crate::slots::{Slot, Slots};
 use crate::socket::{Socket, SocketControl};
 use crate::stream::Stream;
-use crate::tracker::TrackedBody;
 
 /// The state of a server on its way to being shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +45,9 @@ const GRACE: Duration = Duration::from_millis(500);
 /// Maximum time that a connection over the limit has to send its request and to read the refusal.
 const REFUSE_WITHIN: Duration = Duration::from_secs(2);
 
+/// Maximum number of requests in progress on one connection.
+const REQUESTS_MAX: u32 = 200;
+
 /// The first bytes of a client that uses HTTP/2.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -63,7 +64,7 @@ pub(crate) struct ServerContext {
     pub(crate) options: HttpOptions,
     /// Number of requests that a shutdown has cut off.
     pub(crate) interrupted: AtomicUsize,
-    /// Number of connections that a shutdown still waits for.
+    /// Number of connections, and of writes without a client, that a shutdown still waits for.
     pub(crate) running: AtomicUsize,
 }
 
@@ -97,18 +98,6 @@ impl ServerContext {
         } else {
             connection.serve(io).await;
         }
-    }
-
-    fn answer(
-        &self,
-        request: hyper::Request<Incoming>,
-        peer: SocketAddr,
-        phases: Arc<Phases>,
-        is_over_limit: bool,
-    ) -> impl Future<Output = hyper::Response<TrackedBody>> {
-        let mut request = RequestBody::wrap(request, &phases);
-        request.extensions_mut().insert(ConnectInfo(peer));
-        self.dispatch.answer(request, phases, is_over_limit)
     }
 }
 

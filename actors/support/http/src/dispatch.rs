@@ -25,7 +25,7 @@ use tower::Service;
 pub(crate) use self::layers::Layers;
 use crate::deadline::RequestTimer;
 use crate::event::Retry;
-use crate::last_event_id::{repeats_feed, resumes_feed};
+use crate::last_event_id::{IdUse, repeats_feed, resumes_feed};
 use crate::metrics::Metrics;
 use crate::origin::Origins;
 use crate::phase::Phases;
@@ -179,22 +179,17 @@ impl Dispatch {
 
 impl Routed {
     /// Returns the response of the destination, or an error of the server.
-    async fn respond(&self, request: Request) -> Response {
+    async fn respond(&self, mut request: Request) -> Response {
         let Dispatch { origins, readers, .. } = &*self.dispatch;
-        let origin = match origins.check(request.headers()) {
-            Ok(undecided) => undecided,
-            Err(refusal) => return refusal.into_response(),
-        };
-        let is_get = request.method() == Method::GET;
-        let is_repetition = is_get && repeats_feed(request.headers(), request.uri());
-        let mut response = self.guard(Duration::ZERO, pin!(self.deliver(request))).await;
-        if let Some(origin) = &origin {
-            origins.warn_if_unchecked(origin, &mut response);
+        if let Some(refusal) = origins.refusal(request.headers()) {
+            return refusal;
         }
-        if is_get {
-            readers.admit(&mut response, origin.as_ref(), is_repetition);
-        } else {
-            Reader::mark_as_answer(&mut response);
+        let id_use = (request.method() == Method::GET).then(|| IdUse::watch(&mut request));
+        let is_repetition = id_use.is_some() && repeats_feed(request.headers(), request.uri());
+        let mut response = self.guard(Duration::ZERO, pin!(self.deliver(request))).await;
+        match id_use {
+            Some(id_use) => readers.admit(&mut response, is_repetition, &id_use),
+            None => Reader::mark_as_answer(&mut response),
         }
         response
     }

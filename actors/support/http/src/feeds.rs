@@ -44,8 +44,11 @@ const HISTORY_MAX: usize = 10_000;
 /// Size of stored events after which a response ends.
 const HISTORY_BYTES_MAX: usize = 16 << 20;
 
-/// Time for which a response goes on after one of its feeds has failed.
+/// Time for which a response goes on after a further feed has failed.
 const AFTER_FAILURE: Duration = Duration::from_secs(30);
+
+/// The default age of a response that a client can renew. With [`RECONNECTION`], it is less than a minute.
+const AGE_MAX: Duration = Duration::from_secs(50);
 
 /// Time for which the feeds outlast a response whose time is up, so that a member stays while its client reconnects.
 const RECONNECTION: Duration = Duration::from_secs(5);
@@ -68,13 +71,13 @@ struct Feeds {
     has_sent_reset: bool,
     /// True once a feed has brought the client's last id.
     has_read_id: bool,
-    /// True if the client's messages are handled.
-    has_handler: bool,
     signals: Arc<Signals>,
     until: Option<Until>,
-    /// The end that the program has set by time.
+    /// The age that the program has set.
+    age_max: Option<Duration>,
+    /// The timer of the age, from the first poll.
     expiry: Option<Pin<Box<Sleep>>>,
-    /// The end of the response, once a feed has failed.
+    /// The end of the response, once a further feed has failed.
     end: Option<Pin<Box<Sleep>>>,
 }
 
@@ -103,10 +106,23 @@ impl Feeds {
         self.until = Some(end.shared());
     }
 
-    /// Ends the response in the last quarter of a time, so that clients that came together do not return together.
-    fn expire_within(&mut self, time: Duration) {
-        let thousandths = (RandomState::new().hash_one(()) % 250) as u32;
-        self.expiry = Some(Box::pin(sleep(time.saturating_sub(time / 1000 * thousandths))));
+    /// Returns whether the response has reached an age that applies to it.
+    fn has_expired(&mut self, context: &mut Context<'_>) -> bool {
+        let time = self.age_max.unwrap_or(AGE_MAX);
+        self.expiry.get_or_insert_with(|| {
+            // It ends in the last quarter, so that clients that came together do not return together.
+            let thousandths = (RandomState::new().hash_one(()) % 250) as u32;
+            Box::pin(sleep(time.saturating_sub(time / 1000 * thousandths)))
+        });
+        is_ready(&mut self.expiry, context) && (self.age_max.is_some() || self.expires_by_default())
+    }
+
+    /// Returns whether a new request would lose nothing, or a member must not outlast a client that has vanished.
+    fn expires_by_default(&self) -> bool {
+        let resumes = self.can_resume() && !self.signals.ignores_id.load(Ordering::Relaxed);
+        let mut open = self.sources.iter().filter(|it| it.is_open());
+        let is_lossless = open.all(|it| it.is_state || (resumes && it.sent.is_some()));
+        !self.is_answer() && (is_lossless || self.sources.iter().any(|it| it.progress.has_member))
     }
 
     /// Returns the problem of a name that a page could mistake for another event.
@@ -209,7 +225,7 @@ impl Feeds {
         Poll::Ready(Some(event))
     }
 
-    /// Reports the error of a feed. If a new request may fail as well, the rest of the response goes on.
+    /// Reports the error of a feed. If a further one may fail in a new request as well, the others go on.
     fn fail(&mut self, index: usize, why: &FeedError) -> Poll<Option<Event>> {
         let source = &self.sources[index];
         // A new request helps only if the client has chosen the start, by its id or by a loaded position.
@@ -223,7 +239,7 @@ impl Feeds {
             FeedError::Undecodable { .. } if index == 0 => Event::new("unavailable", Value::Null),
             _ => Event::new("failed", json!({ "feed": source.name })).retry(Retry::Later),
         };
-        if !self.has_handler && self.sources.len() == 1 {
+        if index == 0 {
             return self.finish(Some(event));
         }
         self.end.get_or_insert_with(|| Box::pin(sleep(AFTER_FAILURE)));
@@ -249,11 +265,12 @@ impl Feeds {
         let last = Event::new(name, Value::Null).at(self.id());
         let sources = take(&mut self.sources);
         tokio::spawn(sleep(RECONNECTION).map(move |()| drop(sources)));
-        Poll::Ready(Some(last.retry(Retry::Now)))
+        self.finish(Some(last.retry(Retry::Now)))
     }
 
     fn finish(&mut self, last: Option<Event>) -> Poll<Option<Event>> {
         self.sources.clear();
+        self.signals.has_ended.store(true, Ordering::Relaxed);
         Poll::Ready(last)
     }
 }
@@ -270,7 +287,7 @@ impl Stream for Feeds {
             let last = self.interruption();
             return self.finish(last);
         }
-        if is_ready(&mut self.expiry, context) {
+        if self.has_expired(context) {
             return self.expire();
         }
         if self.signals.is_repetition.get() == Some(&true)

@@ -5,8 +5,10 @@
 
 use std::convert::Infallible;
 use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use axum::extract::{FromRequestParts, Query};
+use axum::extract::{FromRequestParts, Query, Request};
 use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
@@ -84,6 +86,20 @@ impl LastEventId {
     }
 }
 
+/// An extension of a request that records whether its handler takes a [`LastEventId`].
+#[derive(Clone, Default)]
+pub(crate) struct IdUse(Arc<AtomicBool>);
+
+impl IdUse {
+    pub(crate) fn watch(request: &mut Request) -> Self {
+        request.extensions_mut().get_or_insert_default::<Self>().clone()
+    }
+
+    pub(crate) fn is_taken(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// Returns the label of a further feed that follows this many of the same name. It never changes, because clients keep ids.
 pub(crate) fn label(name: &str, namesakes: usize) -> u32 {
     (place(name.as_bytes()).wrapping_add(namesakes as u64) & 0xffff_ffff) as u32
@@ -138,6 +154,9 @@ impl<S: Sync> FromRequestParts<S> for LastEventId {
     type Rejection = Infallible;
 
     async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        if let Some(IdUse(is_taken)) = request.extensions.get() {
+            is_taken.store(true, Ordering::Relaxed);
+        }
         Ok(last_id(&request.headers, &request.uri).map(|id| Self::parse(&id)).unwrap_or_default())
     }
 }

@@ -47,14 +47,17 @@
 //!   unmounting the router does not interrupt it. A shutdown lets it complete within the shutdown's
 //!   timeout.
 //! * A handler that exceeds its [deadline](HttpOptions::deadline) is dropped at its next `.await`.
-//! * A handler is also dropped 5 s after its client has closed the connection. The server only
-//!   notices this once the handler has read the request's body. A client that closes only its
-//!   writing half looks the same. It gets its response if the response begins within these 5 s, and
-//!   never pauses for longer. With HTTP/2, the handler is dropped at once.
+//! * The handler of a POST, PUT, PATCH or DELETE goes on if its client leaves, until its end or its deadline.
+//!   It counts towards the limits, and a shutdown waits for it. Its response is dropped, so work that should
+//!   end with its client belongs in a streamed body.
+//! * The handler of a GET or of another [safe method](axum::http::Method::is_safe) is dropped when its client leaves.
+//!   With HTTP/1 that takes 5 s, because a client that closes only its writing half looks the same. Such a
+//!   client gets its response if that begins within these 5 s, and never pauses for longer.
 //! * If a handler panics, the client gets status 500, and the connection stays open.
 //! * Error responses without a body become problems. So do those with at most 4 KiB of plain text,
 //!   which becomes the detail. All other responses are sent unchanged.
-//! * A byte-order mark before JSON is removed from the request's body, unless the route has [`UntouchedBody`].
+//! * A request's body arrives as it was sent. If the client breaks it off, reading it fails.
+//! * A page of another origin reaches no handler of a WebSocket, unless that origin is [listed](HttpServerBuilder::origins).
 //! * The client's address is available as axum's [`ConnectInfo`](axum::extract::ConnectInfo).
 //!
 //! # Load balancers and Kubernetes
@@ -76,7 +79,7 @@
 //!
 //! | metric | labels | value |
 //! |---|---|---|
-//! | `umbel_http_requests_total` | `prefix`, `method`, `status` | finished requests; `status` is `2xx` and so on, or `gone` if the client disconnected before the response |
+//! | `umbel_http_requests_total` | `prefix`, `method`, `status` | finished requests; `status` is `2xx` and so on, or `gone` if the handler was dropped before its response |
 //! | `umbel_http_request_seconds` | `prefix`, `method` | time until the response was passed on to the connection |
 //! | `umbel_http_requests_under_way` | `prefix` | requests in progress |
 //! | `umbel_http_connections` | | open connections |
@@ -127,7 +130,6 @@ pub use metrics::{InstallError, Metrics};
 pub use options::HttpOptions;
 pub use problem::Problem;
 pub use readiness::Readiness;
-pub use request_body::UntouchedBody;
 pub use routes::{MountError, Mounted, PREFIX_BYTES_MAX, RESERVED, ROUTES_MAX, Retired, Routes};
 pub use server::{HttpServer, HttpServerBuilder, StartError};
 pub use umbel_secret::Secret;
@@ -136,7 +138,7 @@ pub use {axum, metrics_exporter_prometheus, serde_json};
 /// Items for Umbel's other crates. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::connection::UpgradeEnd;
+    pub use crate::connection::{CancelAtHangUp, UpgradeEnd};
     pub use crate::readers::Reader;
     pub use crate::routes::Group;
 }

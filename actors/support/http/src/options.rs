@@ -18,6 +18,7 @@ pub struct HttpOptions {
     /// `GET /healthz` over HTTP/1 does not wait.
     ///
     /// There is no separate limit per client, so a single one can use all connections.
+    /// A connection also counts while a write whose client has left is still running.
     /// The [readers of feeds](crate::HttpServerBuilder::readers) do not count.
     ///
     /// The process needs a file descriptor for each connection, see `ulimit -n`.

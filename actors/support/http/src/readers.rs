@@ -16,6 +16,7 @@ use serde_json::Value;
 use tokio::sync::Notify;
 
 use crate::event::{Event, Retry};
+use crate::last_event_id::IdUse;
 use crate::options::HttpOptions;
 use crate::problem::Problem;
 
@@ -45,18 +46,20 @@ pub struct Reader {
     verdict: Arc<OnceLock<Option<HttpOptions>>>,
     end: Option<Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>>,
     permit: Option<Arc<ReaderPermit>>,
-    /// The foreign origins whose pages may open this WebSocket.
-    origins: Vec<String>,
     signals: Arc<Signals>,
 }
 
-/// The signals of the server to the feeds of a response.
+/// The signals between the server, the feeds of a response, and its WebSocket.
 #[derive(Default)]
 pub(crate) struct Signals {
     /// Whether the client has items of a feed without positions. It is set only for a reader.
     pub(crate) is_repetition: OnceLock<bool>,
     /// True if the request is no GET, so that its client does not resume.
     pub(crate) is_answer: AtomicBool,
+    /// True if the handler has not taken the client's last id, so that a new request would not resume.
+    pub(crate) ignores_id: AtomicBool,
+    /// True once the feeds have ended, although their last event may still be on its way.
+    pub(crate) has_ended: AtomicBool,
     /// Makes a WebSocket close.
     pub(crate) stop: Notify,
 }
@@ -88,24 +91,10 @@ impl Readers {
     }
 
     /// Gives a permit to a response that has feeds, or replaces the response by a refusal.
-    pub(crate) fn admit(
-        &self,
-        response: &mut Response,
-        foreign_origin: Option<&HeaderValue>,
-        is_repetition: bool,
-    ) {
+    pub(crate) fn admit(&self, response: &mut Response, is_repetition: bool, id_use: &IdUse) {
         let status = response.status();
         let Some(reader) = Reader::of(response) else { return };
-        if let Some(origin) = foreign_origin
-            && status == StatusCode::SWITCHING_PROTOCOLS
-            && !reader.origins.iter().any(|it| it == "*" || origin == it)
-        {
-            let _ = reader.verdict.set(None);
-            let problem = Problem::new(StatusCode::FORBIDDEN)
-                .detail("`Origin` differs from `Host`, and `allow_origin` does not name it");
-            *response = ([(CONNECTION, "close")], problem).into_response();
-            return;
-        }
+        reader.signals.ignores_id.store(!id_use.is_taken(), Ordering::Relaxed);
         let _ = reader.signals.is_repetition.set(is_repetition);
         reader.permit = self.permit();
         let _ = reader.verdict.set(reader.permit.is_some().then(|| self.options.clone()));
@@ -143,8 +132,8 @@ impl Readers {
 }
 
 impl Reader {
-    pub(crate) fn new(signals: Arc<Signals>, origins: Vec<String>) -> Self {
-        Self { verdict: Arc::default(), end: None, permit: None, origins, signals }
+    pub(crate) fn new(signals: Arc<Signals>) -> Self {
+        Self { verdict: Arc::default(), end: None, permit: None, signals }
     }
 
     /// Returns the extension of a response to a GET, if the server treats its client as a reader.

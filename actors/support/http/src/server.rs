@@ -63,7 +63,7 @@ pub struct HttpServerBuilder {
     metrics: Option<Metrics>,
     options: HttpOptions,
     readers: usize,
-    origins: Origins,
+    origins: Vec<String>,
     layers: Layers,
 }
 
@@ -82,6 +82,16 @@ pub enum StartError {
         /// The reason.
         #[source]
         why: io::Error,
+    },
+    /// An entry of the [origins](HttpServerBuilder::origins) could match no page.
+    #[error(
+        "{origin:?} in `http.origins` is not the origin of a page: write only its scheme, its whole host in ASCII \
+         and its port, as in https://app.example.com or http://localhost:3000"
+    )]
+    #[non_exhaustive]
+    Origin {
+        /// The entry.
+        origin: String,
     },
 }
 
@@ -132,17 +142,14 @@ impl HttpServerBuilder {
     }
 
     /// Sets the foreign origins whose pages may open WebSockets, such as `https://app.example.com`.
-    /// The list may be empty. `*` allows all, which is safe only if neither a cookie nor the client's
-    /// network grants the access.
+    /// Default: none. `*` allows all, which is safe only if neither a cookie nor the client's
+    /// network grants the access. Any other entry that is not an origin fails the start.
     ///
     /// An origin is foreign if it matches neither `Host` nor `X-Forwarded-Host`. Each upgrade from an
-    /// unlisted one gets status 403 before its handler runs, also for axum's own sockets. The list
-    /// replaces [`allow_origin`](crate::WebSocketResponse::allow_origin).
-    ///
-    /// Without a list, only [`websocket`](crate::websocket) refuses a foreign origin, after its
-    /// handler has run. The list does not apply to other requests, for which browsers use CORS.
+    /// unlisted one gets status 403 before its handler runs, also for axum's own sockets.
+    /// The list does not apply to other requests, for which browsers use CORS.
     pub fn origins(mut self, origins: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.origins.allowed = Some(origins.into_iter().map(Into::into).collect());
+        self.origins = origins.into_iter().map(Into::into).collect();
         self
     }
 
@@ -184,7 +191,7 @@ impl HttpServerBuilder {
     /// Starts the server. Clients can connect as soon as this returns.
     ///
     /// # Errors
-    /// Returns an error if there is no address, or if one of them cannot be bound.
+    /// Returns an error if there is no address, if one of them cannot be bound, or if an origin is invalid.
     pub async fn start(self) -> Result<HttpServer, StartError> {
         self.starting().await
     }
@@ -195,6 +202,7 @@ impl HttpServerBuilder {
             if self.addresses.is_empty() {
                 return Err(StartError::NoAddress);
             }
+            let origins = Origins::new(&self.origins)?;
             let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
             for address in self.addresses {
                 let refused = |why| StartError::Listen { address: address.clone(), why };
@@ -214,7 +222,7 @@ impl HttpServerBuilder {
                 metrics: self.metrics,
                 deadline: options.deadline,
                 readers: Readers::new(self.readers, options.clone()),
-                origins: self.origins,
+                origins,
                 layers: self.layers,
                 is_shutting_down: AtomicBool::new(false),
             };
@@ -255,7 +263,7 @@ impl HttpServer {
             metrics: None,
             options,
             readers: READERS_MAX,
-            origins: Origins::default(),
+            origins: Vec::new(),
             layers: Layers::default(),
         }
     }

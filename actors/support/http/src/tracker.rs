@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use crate::phase::Phases;
 use crate::routes::Generation;
 
-/// Tracks one request until its response has been passed on to the connection, or until the client
-/// is gone. Dropping it records the metrics and the log entry of the request.
+/// Tracks one request until its response has been passed on to the connection, or until its handler
+/// is dropped. Dropping it records the metrics and the log entry of the request.
 pub(crate) struct RequestTracker {
     /// The prefix of the router, or the server's own path.
     prefix: SharedString,

@@ -80,7 +80,7 @@ async fn socket(
     kind: Path<String>,
     upgrade: WebSocketUpgrade,
 ) -> impl IntoResponse {
-    let socket = websocket(upgrade, news.feed(&kind)).allow_origin("https://friend.test");
+    let socket = websocket(upgrade, news.feed(&kind));
     socket.message_bytes_max(100).on_message(async |status: u16| match status {
         200 => Ok("fine"),
         _ => Err(Problem::new(StatusCode::from_u16(status).expect("this is a status"))),
@@ -103,7 +103,7 @@ async fn serve(stall: Duration) -> (HttpServer, SocketAddr, News) {
     routes.mount("/news", news.router()).unwrap().keep();
     let options = HttpOptions { connections: 1, stall, ..HttpOptions::default() };
     let builder = HttpServer::builder(routes).listen("127.0.0.1:0").options(options).readers(3);
-    let server = builder.start().await.unwrap();
+    let server = builder.origins(["https://friend.test"]).start().await.unwrap();
     let address = server.addresses()[0];
     (server, address, news)
 }
@@ -260,12 +260,16 @@ async fn a_websocket_outlasts_refused_messages_but_not_a_large_one() {
 }
 
 #[tokio::test]
-async fn a_websocket_handles_messages_after_its_main_feed_has_failed() {
+async fn a_websocket_handles_no_message_after_its_main_feed_has_failed() {
     let (_server, address, _) = serve(HOUR).await;
     let mut socket = connect(address, "broken").await.unwrap();
-    assert_eq!(next(&mut socket).await["event"], "failed");
     socket.send("200".into()).await.unwrap();
-    assert_eq!(next(&mut socket).await["event"], "handled");
+    assert_eq!(next(&mut socket).await["event"], "failed");
+    let mut last = next(&mut socket).await;
+    if last["event"] == "refused" {
+        last = next(&mut socket).await;
+    }
+    assert_eq!(last, 1001);
 }
 
 #[tokio::test]

@@ -68,6 +68,26 @@ pub(crate) fn board(age_max: Duration) -> AppBuilder {
     App::builder("chat").durable::<Room>().durable::<Login>().routes(routes)
 }
 
+/// Returns the chat's rooms with endless responses, for tests that count the readers while none of them reads.
+pub(crate) fn endless_rooms() -> AppBuilder {
+    #[derive(Deserialize)]
+    struct Guest {
+        name: Option<String>,
+    }
+
+    let read =
+        async |app: State<App>, room: Path<String>, guest: Query<Guest>, last: LastEventId| {
+            let events =
+                sse(app.get::<Room>(&*room).events(last.or_latest(50))).age_max(Duration::MAX);
+            match guest.0.name {
+                Some(name) => events.and("presence", app.presence(&*room).join(name)),
+                None => events,
+            }
+        };
+    let routes = Router::new().route("/rooms/{room}", get(read).post(say));
+    App::builder("chat").durable::<Room>().routes(routes)
+}
+
 async fn listen(
     app: State<App>,
     Path(room): Path<String>,

@@ -1,4 +1,4 @@
-//! A handler that marks a payment as seen, checks it, and then books it. It is dropped in between when its client leaves.
+//! A handler that marks a payment as seen, checks it, and then books it. Its node may crash in between.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const BOOK: &str = "INSERT INTO booking VALUES ($1)";
 
 /// Stands for a call of the payment's provider.
 async fn verify() {
-    tokio::time::sleep(Duration::from_millis(20)).await;
+    tokio::time::sleep(Duration::from_millis(500)).await;
 }
 
 async fn careless(app: State<App>, id: String) -> Result<(), Problem> {

@@ -53,12 +53,10 @@ struct Uploaded {
     size_bytes: u64,
 }
 
-/// Refuses bytes that are declared as JSON, because the server removes a byte-order mark from these.
+/// Refuses a multipart form, whose boundaries would become a part of the bytes.
 pub(super) fn require_bytes(headers: &HeaderMap) -> Result<(), Refusal> {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-    let kind = kind.and_then(|kind| kind.split(';').next()).unwrap_or_default();
-    let kind = kind.trim().to_ascii_lowercase();
-    if kind == "application/json" || kind.ends_with("+json") || kind.starts_with("multipart/") {
+    if kind.is_some_and(|kind| kind.to_ascii_lowercase().starts_with("multipart/")) {
         let problem = Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE);
         return Err(problem.detail("send the bytes alone, as application/octet-stream").into());
     }

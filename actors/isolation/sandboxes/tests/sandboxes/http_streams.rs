@@ -72,7 +72,9 @@ async fn a_file_goes_in_and_out_unchanged_and_a_run_lists_what_it_wrote() {
     assert_eq!(ran["files"][0]["path"], "in/copy");
     assert!(client.send("GET /files?path=in/copy", "").await.bytes().await.unwrap() == bytes);
     let as_json = client.request("PUT /files?path=a").json(&1).send().await.unwrap();
-    assert_eq!(as_json.status(), 415);
+    assert_eq!(as_json.status(), 200);
+    let form = client.request("PUT /files?path=a").header("content-type", "multipart/form-data");
+    assert_eq!(form.send().await.unwrap().status(), 415);
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::detached::Detached;
+use super::responder::Responder;
 use super::upgrade::{Upgrade, UpgradeEnd};
 use super::{Connection, GRACE, Io, Stage};
 use crate::phase::Phase;
@@ -82,11 +83,10 @@ impl Connection {
     }
 
     async fn answer_requests(&self, io: Io, handover: &Handover) {
+        let responder = &Responder::new(self, &io);
         let service = service_fn(|request: Request<_>| async move {
             let version = request.version();
-            let phases = self.phases.clone();
-            let mut response =
-                self.server.answer(request, self.peer, phases, self.is_over_limit).await;
+            let mut response = responder.answer(request, self.phases.clone()).await;
             if let Some(reader) = Admitted::take(&mut response) {
                 let stall = self.server.options.stall;
                 self.socket.expect_acknowledgements(stall);

@@ -17,11 +17,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::paced_body::{PacedBody, Unsent, end_at, unless_stalled};
-use super::{Connection, GRACE, Io, Stage};
+use super::responder::Responder;
+use super::{Connection, GRACE, Io, REQUESTS_MAX, Stage};
 use crate::readers::Admitted;
-
-/// Maximum number of requests in progress on one connection.
-const STREAMS_MAX: u32 = 200;
 
 /// Maximum number of unread bytes of one request. It is a quarter of the connection's limit, so that
 /// one slow handler does not stop the other uploads.
@@ -56,20 +54,19 @@ impl Connection {
     async fn answer_streams(&self, io: Io, requests: &mut JoinSet<()>) {
         let options = &self.server.options;
         let unsent = Unsent::default();
+        let responder = Arc::new(Responder::new(self, &io));
         let service = service_fn(|mut request: Request<Incoming>| {
-            let (server, peer, unsent) = (self.server.clone(), self.peer, unsent.clone());
+            let (responder, unsent, stall) = (responder.clone(), unsent.clone(), options.stall);
             let (socket, draining) = (self.socket.clone(), self.draining());
-            let is_over_limit = self.is_over_limit;
             async move {
                 restore_headers(&mut request);
                 let is_head = request.method() == Method::HEAD;
                 let kind = request.headers().get(CONTENT_TYPE);
                 let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
-                let mut response =
-                    server.answer(request, peer, Arc::default(), is_over_limit).await;
+                let mut response = responder.answer(request, Arc::default()).await;
                 response.headers_mut().remove(CONNECTION);
                 if let Some(Admitted { end, permit, .. }) = Admitted::take(&mut response) {
-                    socket.expect_acknowledgements(server.options.stall);
+                    socket.expect_acknowledgements(stall);
                     end_at(Box::pin(async move {
                         let _permit = permit;
                         select(end, pin!(draining)).await;
@@ -88,7 +85,7 @@ impl Connection {
         });
         let (executor, mut begun) = mpsc::unbounded_channel();
         let connection = Builder::new(Executor(executor))
-            .max_concurrent_streams(STREAMS_MAX)
+            .max_concurrent_streams(REQUESTS_MAX)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .max_header_list_size(options.head_bytes_max.try_into().unwrap_or(u32::MAX))
             .serve_connection(TokioIo::new(io), service);

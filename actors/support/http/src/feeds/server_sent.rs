@@ -29,9 +29,9 @@ pub struct SseResponse(Feeds);
 /// collected since then. After `skipped`, it resumes behind the skipped event. The feeds are dropped
 /// when the connection closes.
 ///
-/// A reload and a shutdown only end the response to a GET, so that the browser reconnects. So do an
-/// interrupted feed, and 10,000 stored events of the main feed or 16 MiB of them, if the client can
-/// resume. Other causes have a named event:
+/// A reload and a shutdown only end the response to a GET, so that the browser reconnects. So do
+/// [its age](SseResponse::age_max), an interrupted feed, and 10,000 stored events of the main feed or 16 MiB
+/// of them, if the client can resume. Other causes have a named event:
 ///
 /// | event | meaning | the browser reconnects |
 /// |---|---|---|
@@ -57,8 +57,8 @@ impl SseResponse {
     /// A feed of events resumes if it begins at a clone of the [`LastEventId`](crate::LastEventId).
     /// With any other start, it begins there again for each connection.
     ///
-    /// The response outlasts this feed's completion. If this feed or the main one fails or is
-    /// unavailable, the others go on for 30 s, and then the response ends.
+    /// The response outlasts this feed's completion. If this feed fails, the others go on for 30 s,
+    /// and then the response ends. A failure of the main feed ends it at once.
     /// A name of Umbel's or the browser's own events gives status 500.
     pub fn and<T: Item>(
         mut self,
@@ -83,8 +83,14 @@ impl SseResponse {
     /// The browser reconnects at once, so your handler checks its login again. The feeds are dropped 5 s
     /// later, so a member of a room stays if its page reconnects, and leaves if it does not. Behind a
     /// proxy, the server has no other way to notice a client that has vanished.
+    ///
+    /// The default is 50 s for the response to a GET that has a member of a room, or whose client loses nothing by
+    /// reconnecting. In the second case each open feed is a watch or a presence, or has positions and a handler that takes
+    /// [`LastEventId`](crate::LastEventId). Other responses have no limit by default.
+    ///
+    /// Pass [`Duration::MAX`] for a client that never reconnects.
     pub fn age_max(mut self, time: Duration) -> Self {
-        self.0.expire_within(time);
+        self.0.age_max = Some(time);
         self
     }
 }
@@ -94,7 +100,7 @@ impl IntoResponse for SseResponse {
         if let Some(problem) = self.0.mistake() {
             return problem.into_response();
         }
-        let reader = Reader::new(self.0.signals.clone(), Vec::new());
+        let reader = Reader::new(self.0.signals.clone());
         let body = Body::from_stream(Batches { feeds: self.0, keep_alive: None });
         let mut response = (Extension(reader), body).into_response();
         set_event_headers(response.headers_mut());

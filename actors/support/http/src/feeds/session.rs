@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -11,13 +12,14 @@ use axum::http::StatusCode;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{FutureExt, SinkExt, StreamExt};
-use tokio::sync::{Mutex, Notify, oneshot};
+use tokio::sync::{Mutex, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 use super::{Feeds, KEEP_ALIVE, Until};
 use crate::options::HttpOptions;
 use crate::problem::Problem;
+use crate::readers::Signals;
 
 /// Maximum time to refuse the messages that are on their way when a socket ends.
 const REFUSE_WITHIN: Duration = Duration::from_millis(500);
@@ -38,22 +40,24 @@ pub(super) type Handler =
 struct Messages<'a> {
     input: SplitStream<WebSocket>,
     output: &'a Output,
+    signals: &'a Signals,
     answered: u64,
     /// The last answer until `output` has taken it, so that a cancelled write does not lose it.
     unsent: Option<Message>,
 }
 
-/// Serves a socket until its feeds end, its client leaves or `stop` is notified.
+/// Serves a socket until its feeds end, its client leaves or the server stops it.
 pub(super) async fn serve(
     socket: WebSocket,
     feeds: Feeds,
     handler: Option<Handler>,
     options: &HttpOptions,
-    stop: &Notify,
 ) {
+    let signals = &*feeds.signals.clone();
+    let stop = &signals.stop;
     let (output, input) = socket.split();
     let output = Mutex::new(output);
-    let mut messages = Messages { input, output: &output, answered: 0, unsent: None };
+    let mut messages = Messages { input, output: &output, signals, answered: 0, unsent: None };
     let (end, ended) = oneshot::channel();
     let until = feeds.until.clone();
     let mut has_sent_all = false;
@@ -160,7 +164,12 @@ impl Messages<'_> {
                     return close_code::POLICY;
                 }
             };
-            self.answer(handle(&mut handler, &json, options.deadline).await);
+            // A client that reads slowly can delay the last event, and so `ended`.
+            if self.signals.has_ended.load(Ordering::Relaxed) {
+                self.refuse();
+            } else {
+                self.answer(handle(&mut handler, &json, options.deadline).await);
+            }
         }
     }
 
@@ -172,6 +181,11 @@ impl Messages<'_> {
         };
         let text = format!(r#"{{"event":"{name}","number":{},"data":{json}}}"#, self.answered);
         self.unsent = Some(Message::text(text));
+    }
+
+    fn refuse(&mut self) {
+        let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE);
+        self.answer(Err(problem.detail("the socket is closing")));
     }
 
     async fn send_answer(&mut self) -> Result<(), axum::Error> {
@@ -190,8 +204,7 @@ impl Messages<'_> {
             match message? {
                 Message::Pong(payload) if payload == LAST_PING => break,
                 Message::Text(_) | Message::Binary(_) => {
-                    let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE);
-                    self.answer(Err(problem.detail("the socket is closing")));
+                    self.refuse();
                     self.send_answer().await?;
                 }
                 _ => {}

@@ -22,6 +22,8 @@ pub(super) struct Source {
     /// `None` after the end.
     events: Option<BoxStream<'static, Result<Event, FeedError>>>,
     pub(super) has_sent_item: bool,
+    /// True if each item has come from a watch or a presence, so that a new request would get all that counts.
+    pub(super) is_state: bool,
     /// True if the feed's start has come from a client's id, even from one without an entry for it.
     pub(super) starts_at_id: bool,
 }
@@ -49,7 +51,15 @@ impl Source {
         let mut progress = Progress::default();
         progress.label = label;
         let events = Some(events);
-        Self { name, sent: None, progress, events, has_sent_item: false, starts_at_id: false }
+        Self {
+            name,
+            sent: None,
+            progress,
+            events,
+            has_sent_item: false,
+            is_state: false,
+            starts_at_id: false,
+        }
     }
 
     /// Returns whether the feed's positions are part of the ids. A further feed can resume only if it has events.
@@ -65,6 +75,10 @@ impl Source {
         self.progress.label.zip(position)
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        self.events.is_some()
+    }
+
     /// Returns whether a client that returns gets `reset` because of this feed.
     pub(super) fn is_lost(&self) -> bool {
         self.sent == Some(false_position())
@@ -75,6 +89,7 @@ impl Source {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Event, FeedError>>> {
         let Some(events) = &mut self.events else { return Poll::Pending };
+        self.progress.has_state = false;
         self.progress.during(|| events.poll_next_unpin(context))
     }
 
@@ -106,6 +121,7 @@ impl Source {
     fn item(&mut self, event: Event) -> Step {
         self.progress.error = None;
         let is_first = !replace(&mut self.has_sent_item, true);
+        self.is_state = self.progress.has_state && (is_first || self.is_state);
         match &event.id {
             Some(position) if self.is_in_id() => self.deliver(position),
             None if is_first => {

@@ -25,7 +25,6 @@ pub struct WebSocketResponse {
     feeds: Feeds,
     handler: Option<Handler>,
     message_bytes_max: usize,
-    origins: Vec<String>,
 }
 
 /// Returns a response that sends a feed over a WebSocket.
@@ -38,7 +37,8 @@ pub struct WebSocketResponse {
 /// [`HttpOptions::stall`](crate::HttpOptions::stall).
 ///
 /// Browsers let any site open a WebSocket with the user's cookies. So Umbel's server answers 403 if
-/// `Origin` matches neither `Host` nor `X-Forwarded-Host`: see [`WebSocketResponse::allow_origin`].
+/// `Origin` matches neither `Host` nor `X-Forwarded-Host`: see
+/// [`HttpServerBuilder::origins`](crate::HttpServerBuilder::origins).
 pub fn websocket<T: Item>(
     upgrade: WebSocketUpgrade,
     feed: impl Stream<Item = Result<T, FeedError>> + Send + 'static,
@@ -48,7 +48,6 @@ pub fn websocket<T: Item>(
         feeds: Feeds::new(feed),
         handler: None,
         message_bytes_max: 64 << 10,
-        origins: Vec::new(),
     }
 }
 
@@ -74,14 +73,15 @@ impl WebSocketResponse {
 
     /// Closes the socket after at most this time, as [`SseResponse::age_max`](crate::SseResponse::age_max) does.
     pub fn age_max(mut self, time: Duration) -> Self {
-        self.feeds.expire_within(time);
+        self.feeds.age_max = Some(time);
         self
     }
 
     /// Sets the handler of the client's messages, which are JSON. Without one, they are refused.
     ///
     /// It handles one message at a time, within [`HttpOptions::deadline`](crate::HttpOptions::deadline),
-    /// while the feeds go on. It finishes that message even if the socket closes.
+    /// while the feeds go on. It finishes that message even if the socket closes. After the end or an error
+    /// of the main feed, it gets no further message.
     ///
     /// Each message gets one answer with its number on the socket, from 1:
     /// `{"event":"handled","number":1,"data":…}` with the handler's value, or `refused` with the
@@ -93,7 +93,6 @@ impl WebSocketResponse {
         A: Serialize,
         F: Future<Output = Result<A, Problem>> + Send + 'static,
     {
-        self.feeds.has_handler = true;
         self.handler = Some(Box::new(move |json| {
             let handling = handle(serde_json::from_slice(json)?);
             Ok(Box::pin(async move {
@@ -101,13 +100,6 @@ impl WebSocketResponse {
                     .map_err(|why| Problem::internal(format!("an answer is no JSON: {why}")))
             }))
         }));
-        self
-    }
-
-    /// Adds an origin whose pages may open the socket, such as `https://app.example.com`. `*` allows
-    /// all, which is safe only if neither a cookie nor the client's network grants the access.
-    pub fn allow_origin(mut self, origin: impl Into<String>) -> Self {
-        self.origins.push(origin.into());
         self
     }
 
@@ -127,11 +119,11 @@ impl fmt::Debug for WebSocketResponse {
 
 impl IntoResponse for WebSocketResponse {
     fn into_response(self) -> Response {
-        let Self { upgrade, feeds, handler, message_bytes_max, origins } = self;
+        let Self { upgrade, feeds, handler, message_bytes_max } = self;
         if let Some(problem) = feeds.mistake() {
             return problem.into_response();
         }
-        let reader = Reader::new(feeds.signals.clone(), origins);
+        let reader = Reader::new(feeds.signals.clone());
         let extension = reader.clone();
         let mut response = upgrade
             .read_buffer_size(READ_BUFFER_BYTES)
@@ -141,8 +133,7 @@ impl IntoResponse for WebSocketResponse {
             .on_upgrade(move |socket| async move {
                 // hyper also hands over the connection of a refused request.
                 if let Some(options) = reader.options() {
-                    let signals = feeds.signals.clone();
-                    serve(socket, feeds, handler, &options, &signals.stop).await;
+                    serve(socket, feeds, handler, &options).await;
                 }
             });
         response.extensions_mut().insert(extension);

@@ -9,6 +9,7 @@ use futures_util::{FutureExt, StreamExt};
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
+use umbel::System;
 use umbel::http::axum::body::to_bytes;
 use umbel::http::axum::extract::FromRequestParts;
 use umbel::http::axum::http::Request;
@@ -102,12 +103,11 @@ async fn after_a_further_feed_has_failed_the_main_one_goes_on_for_a_while() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_the_main_feed_has_failed_the_further_ones_go_on_for_a_while() {
+async fn when_the_main_feed_fails_no_other_feed_sends_another_item() {
     let recent = FeedError::undecodable("7".into(), "secret".into(), true);
-    for why in [recent, FeedError::Failed("secret".into())] {
-        let late = sleep(20 * SECOND).map(|()| Ok(5)).into_stream();
-        let (text, retry) = read(sse(iter([Number::Err(why)])).and("price", late)).await;
-        assert!(text.contains("event: price\ndata: 5") && retry < 3000, "{text}");
+    for why in [recent, FeedError::Failed("logged out".into())] {
+        let (text, _) = read(sse(iter([Number::Err(why)])).and("price", iter([Ok(5)]))).await;
+        assert!(text.starts_with("event: ") && !text.contains("price"), "{text}");
     }
 }
 
@@ -154,6 +154,46 @@ async fn a_response_that_lasts_a_minute_ends_in_its_last_quarter_and_keeps_its_f
     assert!(text.ends_with("event: start\ndata: null\nid: 7") && retry < 200, "{text}, {retry}");
     room.await.unwrap_err();
     assert_eq!(began.elapsed() - lasted, 5 * SECOND);
+}
+
+#[derive(Default)]
+struct Price;
+
+#[umbel::actor]
+impl Price {
+    pub fn cents(&self) -> u32 {
+        250
+    }
+}
+
+/// Returns whether a response ends after 37 to 50 s. Panics if it ends at another time within an hour.
+async fn expires(response: SseResponse) -> bool {
+    let began = Instant::now();
+    let body = to_bytes(response.into_response().into_body(), 64 << 20);
+    let has_ended = timeout(3600 * SECOND, body).await.is_ok();
+    assert!(!has_ended || (37 * SECOND..=50 * SECOND).contains(&began.elapsed()));
+    has_ended
+}
+
+#[tokio::test(start_paused = true)]
+async fn by_default_a_response_expires_if_it_can_resume_or_has_a_member() {
+    let system = System::new("shop");
+    let price = PriceRef::start(&system, Price).await.unwrap();
+    let room = system.presence::<u32>("lobby");
+    let events = || iter([recorded(1, 7)]).chain(pending());
+    let rows = || iter(1..).then(|it| sleep(SECOND).map(move |()| Number::Ok(it)));
+
+    assert!(expires(sse(events())).await);
+    assert!(expires(sse(price.cents().watch().map(|it| Ok(it? * 2)))).await);
+    assert!(expires(sse(events()).and("price", price.cents().watch())).await);
+    assert!(expires(sse(room.watch())).await);
+    assert!(expires(sse(room.join(1))).await);
+    assert!(expires(sse(rows()).and("presence", room.join(1))).await);
+
+    assert!(!expires(sse(events()).age_max(Duration::MAX)).await);
+    assert!(!expires(sse(rows())).await);
+    assert!(!expires(sse(events()).and("rows", rows())).await);
+    assert!(!expires(sse(rows().take_until(price.cents().watch().count()))).await);
 }
 
 #[tokio::test]

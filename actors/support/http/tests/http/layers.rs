@@ -14,8 +14,7 @@ use futures_util::stream;
 use reqwest::Client;
 use umbel::live::FeedError;
 use umbel_http::{
-    Bearer, HttpOptions, HttpServer, HttpServerBuilder, RouteDeadline, Routes, UntouchedBody, sse,
-    websocket,
+    Bearer, HttpOptions, HttpServer, HttpServerBuilder, RouteDeadline, Routes, sse, websocket,
 };
 use umbel_testkit::clock;
 
@@ -44,7 +43,6 @@ fn builder() -> HttpServerBuilder {
         .route("/panic", get(broken))
         .route("/hang", get(pending::<()>).layer(short))
         .route("/echo", put(async |body: Bytes| body))
-        .route("/exact", put(async |body: Bytes| body).layer(UntouchedBody))
         .route("/sse", get(async move || sse(quiet())))
         .route("/ws", get(async move |it: WebSocketUpgrade| websocket(it, quiet())));
     let routes = Routes::new();
@@ -160,15 +158,4 @@ async fn behind_a_layer_feeds_count_as_readers_and_their_refusal_passes_it() {
     refused.send(&upgrade_request("/m/ws", "http://own.test")).await;
     let head = refused.head().await;
     assert!(head.starts_with("HTTP/1.1 503") && head.contains(ALLOWED), "{head}");
-}
-
-#[tokio::test]
-async fn only_a_route_with_an_untouched_body_gets_the_byte_order_mark() {
-    let server = builder().start().await.unwrap();
-    let file = "\u{feff}[1,2,3]";
-    for (path, wanted) in [("/m/exact", file), ("/m/echo", "[1,2,3]")] {
-        let request = Client::new().put(url(&server, path)).body(file);
-        let response = request.header("content-type", "application/json").send().await.unwrap();
-        assert_eq!(response.bytes().await.unwrap(), wanted.as_bytes(), "{path}");
-    }
 }

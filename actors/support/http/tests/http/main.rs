@@ -1,6 +1,7 @@
 //! Tests of the HTTP server, with real clients.
 
 mod events;
+mod expiry;
 mod http2;
 mod layers;
 mod metrics;
@@ -10,3 +11,4 @@ mod routes;
 mod server;
 mod slots;
 mod support;
+mod writes;

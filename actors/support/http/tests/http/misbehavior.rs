@@ -315,7 +315,7 @@ async fn a_handler_that_exceeds_the_deadline_is_dropped() {
 }
 
 #[tokio::test]
-async fn a_handler_is_dropped_when_its_client_disconnects() {
+async fn the_handler_of_a_get_is_dropped_when_its_client_disconnects() {
     let routes = Routes::new();
     let server = serve(&routes, HttpOptions::default()).await;
     let hang = get(|| async { std::future::pending::<()>().await });

@@ -11,7 +11,6 @@ use futures_util::stream;
 use reqwest::Client;
 use umbel::live::FeedError;
 use umbel_http::{HttpServer, HttpServerBuilder, Routes, websocket};
-use umbel_testkit::log::Warnings;
 
 use crate::support::{Raw, upgrade_request, url};
 
@@ -25,7 +24,7 @@ async fn socket(
         return upgrade.on_upgrade(async |_| {});
     }
     let quiet = stream::pending::<Result<String, FeedError>>();
-    websocket(upgrade, quiet).allow_origin("https://other.test").into_response()
+    websocket(upgrade, quiet).into_response()
 }
 
 /// Returns a builder, and the number of its handler's calls.
@@ -45,12 +44,19 @@ async fn status(server: &HttpServer, path: &str, origin: &str) -> u16 {
 #[tokio::test]
 async fn with_a_list_of_origins_an_unlisted_one_reaches_no_handler() {
     let (server, calls) = builder();
-    let server = server.origins(["https://Friend.test/"]).start().await.unwrap();
+    let server = server
+        .origins(["https://Friend.test:443/", "http://[::1]:3000", "tauri://localhost"])
+        .start()
+        .await
+        .unwrap();
     for path in ["/m/axum", "/m/feed"] {
         for (origin, wanted) in [
             ("http://own.test", 101),
             ("https://friend.test", 101),
+            ("http://[::1]:3000", 101),
+            ("tauri://localhost", 101),
             ("http://friend.test", 403),
+            ("https://friend.test:8443", 403),
             ("https://other.test", 403),
             ("null", 403),
         ] {
@@ -61,9 +67,14 @@ async fn with_a_list_of_origins_an_unlisted_one_reaches_no_handler() {
 }
 
 #[tokio::test]
-async fn an_empty_list_refuses_all_foreign_upgrades_and_no_other_request() {
-    let server = builder().0.origins(Vec::<String>::new()).start().await.unwrap();
-    assert_eq!(status(&server, "/m/axum", "https://friend.test").await, 403);
+async fn by_default_a_foreign_upgrade_reaches_no_handler_and_other_requests_do() {
+    let (server, calls) = builder();
+    let server = server.start().await.unwrap();
+    for path in ["/m/axum", "/m/feed"] {
+        assert_eq!(status(&server, path, "https://friend.test").await, 403);
+    }
+    assert_eq!(calls.load(Ordering::SeqCst), 0);
+    assert_eq!(status(&server, "/m/axum", "https://own.test").await, 101);
     let request = Client::new().get(url(&server, "/m")).header("origin", "https://friend.test");
     assert_eq!(request.send().await.unwrap().status(), 200);
 }
@@ -75,14 +86,29 @@ async fn a_star_in_the_list_allows_all_origins() {
 }
 
 #[tokio::test]
-async fn without_a_list_each_handler_decides_and_an_unchecked_socket_causes_one_warning() {
-    let warnings = Warnings::record();
-    let server = builder().0.start().await.unwrap();
-    assert_eq!(status(&server, "/m/feed", "https://other.test").await, 101);
-    assert_eq!(status(&server, "/m/feed", "https://friend.test").await, 403);
-    assert_eq!(warnings.text().matches("http.origins").count(), 0);
-    for _ in 0..2 {
-        assert_eq!(status(&server, "/m/axum", "https://friend.test").await, 101);
+async fn an_entry_that_is_no_origin_fails_the_start() {
+    for entry in [
+        "",
+        "null",
+        "friend.test",
+        "localhost:3000",
+        "https://",
+        "https://*.friend.test",
+        "https://friend.test/app",
+        "https://friend.test?a",
+        "https://friend.test#a",
+        "https://friend.test:",
+        "https://friend.test:99999",
+        "https://friend.test ",
+        "https://a.test,b.test",
+        "https://a.test,https://b.test",
+        "https://bücher.test",
+        "wss://friend.test",
+        "https://ada:sesame@friend.test",
+    ] {
+        let why = builder().0.origins(["*", entry]).start().await.expect_err(entry).to_string();
+        let end = entry.rsplit('@').next().unwrap();
+        assert!(why.contains("http.origins") && why.contains(end), "{why}");
+        assert!(!why.contains("sesame"), "{why}");
     }
-    assert_eq!(warnings.text().matches("http.origins").count(), 1);
 }

@@ -272,28 +272,15 @@ async fn errors_of_routers_and_extractors_are_sent_as_problems() {
 }
 
 #[tokio::test]
-async fn json_with_a_byte_order_mark_is_accepted() {
+async fn a_body_arrives_with_its_byte_order_mark() {
     let routes = Routes::new();
     let server = serve(&routes, HttpOptions::default()).await;
-    let sum = |axum::Json(numbers): axum::Json<Vec<u32>>| async move {
-        numbers.iter().sum::<u32>().to_string()
-    };
-    let echo = |text: String| async move { text };
-    let router = Router::new().route("/sum", post(sum)).route("/echo", post(echo));
-    routes.mount("/m", router).unwrap().keep();
-    let send = async |path: &str, kind: &str, body: &str| {
-        let request = Client::new().post(url(&server, path)).header("content-type", kind);
-        let response = request.body(body.to_owned()).send().await.unwrap();
-        (response.status().as_u16(), response.text().await.unwrap())
-    };
-    for kind in ["application/json", "application/json; charset=utf-8", "application/shop+json"] {
-        assert_eq!(send("/m/sum", kind, "\u{feff}[1, 2]").await, (200, "3".into()), "{kind}");
-        assert_eq!(send("/m/sum", kind, "[1, 2]").await, (200, "3".into()), "{kind}");
+    let echo = post(async |body: axum::body::Bytes| body);
+    routes.mount("/m", Router::new().route("/", echo)).unwrap().keep();
+    let file = "\u{feff}[1, 2]";
+    for kind in ["application/json", "application/shop+json", "text/plain"] {
+        let request = Client::new().post(url(&server, "/m")).header("content-type", kind);
+        let response = request.body(file).send().await.unwrap();
+        assert_eq!(response.bytes().await.unwrap(), file.as_bytes(), "{kind}");
     }
-    let text = "\u{feff}text";
-    assert_eq!(
-        send("/m/echo", "text/plain", text).await,
-        (200, text.into()),
-        "only JSON is changed"
-    );
 }

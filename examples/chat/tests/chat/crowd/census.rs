@@ -1,5 +1,5 @@
 //! The resources of a node. Only a process can count its own tasks, so the nodes of these tests are
-//! the test program itself, which serves the chat and one more route.
+//! the test program itself, which serves the chat's rooms and one more route.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,7 +23,7 @@ pub(super) const GAUGES: [&str; 5] = [
 pub(super) const READS: &str = "umbel_durable_feed_reads_total";
 
 pub(super) async fn serve(node: &str) {
-    let app = chat::chat().routes(Router::new().route("/census", get(count)));
+    let app = crate::board::endless_rooms().routes(Router::new().route("/census", get(count)));
     let app = app.setting("app.probes", format!("127.0.0.1:830{node}"));
     // The stalled readers must stay until the test has ended them.
     app.setting("http.stall", "1h").run().await.unwrap();
