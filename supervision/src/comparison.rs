@@ -54,6 +54,7 @@
 //! | `start_child/2` | same: [`start_child`](crate::SupervisorRef::start_child); does not block the supervisor | |
 //! | `terminate_child/2` | same; also works for a child that is starting, or hangs in its start | |
 //! | `restart_child/2`, `delete_child/2` | same | |
+//! | no counterpart | [`stop_and_start_child`](crate::SupervisorRef::stop_and_start_child) | after `terminate_child` and `restart_child`, a failed start leaves the child down, and siblings keep what they had of it |
 //! | `which_children/1` | more: [`ChildSnapshot`](crate::ChildSnapshot) has the state, its duration, restarts, the last failure and the mailbox | |
 //! | `count_children/1` | same: [`ChildCount`](crate::ChildCount) | |
 //! | `which_child/2`, `stop/1,3` (after OTP 27) | search the result of `which_children`; [`stop`](crate::SupervisorRef::stop) | |

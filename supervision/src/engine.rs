@@ -32,11 +32,11 @@ use std::{
 pub use rand;
 use rand::{SeedableRng, rngs::StdRng};
 
+use self::{child::Awaited, group_restart::GroupRestart, window::Window};
 pub use self::{
     child::{AfterStop, Child, ChildRules, State},
     command::{ChildId, Command, Ending, Input, Refusal, Ticket},
 };
-use self::{group_restart::GroupRestart, window::Window};
 use crate::{AutoShutdown, ChildExit, Intensity, Restart, Strategy};
 
 /// The configuration of an engine, which does not change after its creation.
@@ -137,6 +137,7 @@ impl Engine {
             Input::Stopped(id) => self.stopped(id, now),
             Input::Terminate { name, ticket } => self.terminate(&name, ticket, now),
             Input::Restart { name, ticket } => self.restart_by_hand(&name, ticket, now),
+            Input::StopAndStart { name, ticket } => self.stop_and_start(&name, ticket, now),
             Input::Delete { name, ticket } => self.delete(&name, ticket),
             Input::Tick => self.tick(now),
             Input::End => self.begin_ending(Ending::Asked, now),
@@ -238,22 +239,21 @@ impl Engine {
             return;
         }
         let child = self.children.get_mut(&id).expect("a child in a state is a known child");
-        let by_request = child.take_start_tickets();
+        let stays_down = child.awaits(Awaited::Start) && !child.awaits(Awaited::Restart);
         let never_up = child.starts == 0;
+        let by_request = child.take_start_tickets();
         self.set(id, State::Down, now);
         if self.mode == Mode::Booting {
             self.begin_ending(Ending::StartFailed(id), now);
         } else if self.ending().is_some() {
             self.forget(id);
-        } else if by_request.is_empty() {
+        } else if !stays_down {
             self.restart(id, now);
-        } else {
-            if never_up || self.config.dynamic {
-                self.forget(id);
-            }
-            for ticket in by_request {
-                self.out.push(Command::Answer(ticket, Err(Refusal::StartFailed)));
-            }
+        } else if never_up || self.config.dynamic {
+            self.forget(id);
+        }
+        for ticket in by_request {
+            self.out.push(Command::Answer(ticket, Err(Refusal::StartFailed)));
         }
     }
 
@@ -325,17 +325,22 @@ impl Engine {
         if !wait.is_zero() {
             self.out.push(Command::Wait(id, wait));
         }
-        match self.config.strategy {
-            Strategy::OneForOne if wait.is_zero() => self.start(id, now),
-            Strategy::OneForOne => {
+        match self.first_of_group(id) {
+            Some(first) => self.restart_group(first, until, now),
+            None if wait.is_zero() => self.start(id, now),
+            None => {
                 self.set(id, State::Waiting { until }, now);
                 self.timers.insert((until, id));
             }
-            Strategy::OneForAll => {
-                let first = self.children.keys().next().copied().unwrap_or(id);
-                self.restart_group(first, until, now);
-            }
-            Strategy::RestForOne => self.restart_group(id, until, now),
+        }
+    }
+
+    /// Returns the oldest child that restarts with this one, or `None` if children restart alone.
+    fn first_of_group(&self, id: ChildId) -> Option<ChildId> {
+        match self.config.strategy {
+            Strategy::OneForOne => None,
+            Strategy::OneForAll => self.children.keys().next().copied(),
+            Strategy::RestForOne => Some(id),
         }
     }
 
@@ -346,6 +351,9 @@ impl Engine {
         match then {
             AfterStop::Remove => self.forget(id),
             AfterStop::StayDown => self.set(id, State::Down, now),
+            AfterStop::Restart if self.config.strategy == Strategy::OneForOne => {
+                self.start(id, now);
+            }
             AfterStop::Restart => {
                 let until = self.group_restart.as_ref().map_or(now, |group| group.not_before);
                 self.set(id, State::Waiting { until }, now);

@@ -104,7 +104,7 @@ pub enum ChildError {
         why: InvalidChildSpec,
     },
     /// `start_child`, `restart_child`: the child failed to start. A new child is removed again, an
-    /// existing one stays down.
+    /// existing one stays down. After `stop_and_start_child`, the supervisor tries again.
     #[error("child `{child}` of supervisor `{supervisor}` did not start")]
     NotStarted {
         /// The supervisor.
@@ -115,6 +115,7 @@ pub enum ChildError {
         source: SpawnErr,
     },
     /// `restart_child`, `delete_child`: the child is not down. Terminate it first.
+    /// `stop_and_start_child`: the child is stopping, or another restart is in progress.
     #[error("child `{child}` of supervisor `{supervisor}` is {state}")]
     NotDown {
         /// The supervisor.
@@ -127,6 +128,14 @@ pub enum ChildError {
     /// `start_child`, `restart_child`: the child was asked to stop before it was running.
     #[error("child `{child}` of supervisor `{supervisor}` was stopped while it was starting")]
     Cancelled {
+        /// The supervisor.
+        supervisor: Arc<str>,
+        /// The child.
+        child: Arc<str>,
+    },
+    /// `stop_and_start_child`: the child is temporary. It was left as it is.
+    #[error("child `{child}` of supervisor `{supervisor}` is temporary, so it cannot start again")]
+    Temporary {
         /// The supervisor.
         supervisor: Arc<str>,
         /// The child.
@@ -233,10 +242,13 @@ impl ChildError {
             Refusal::Restarting => Self::NotDown { supervisor, child, state: "being restarted" },
             Refusal::Stopping => Self::NotDown { supervisor, child, state: "stopping" },
             Refusal::StartFailed => {
-                let source = failure.expect("a failed start left its error");
+                // Of several callers that wait for one start, only the first gets its error.
+                let shared = || SpawnErr::StartupFailed("its last failure has the cause".into());
+                let source = failure.unwrap_or_else(shared);
                 Self::NotStarted { supervisor, child, source }
             }
             Refusal::Cancelled => Self::Cancelled { supervisor, child },
+            Refusal::Temporary => Self::Temporary { supervisor, child },
             Refusal::Ending => Self::SupervisorGone { supervisor },
         }
     }

@@ -158,6 +158,25 @@ impl SupervisorRef {
         self.ask_child(|reply| Request::RestartChild(name, reply)).await
     }
 
+    /// Restarts a child, together with the siblings that the [`Strategy`](crate::Strategy) restarts
+    /// with it. Returns when the child is running. This restart has no back-off, and does not count
+    /// towards the restart limit.
+    ///
+    /// Do not await this method in a hook of one of these children, as for
+    /// [`terminate_child`](Self::terminate_child).
+    ///
+    /// # Errors
+    /// Returns an error if there is no such child, if it is temporary or stopping, or if a group is
+    /// being restarted. Nothing has changed then. Also returns one if the child fails to start. The
+    /// supervisor handles that as any other failure, so the child does not stay down.
+    pub async fn stop_and_start_child(
+        &self,
+        name: impl Into<Arc<str>>,
+    ) -> Result<ActorCell, ChildError> {
+        let name = name.into();
+        self.ask_child(|reply| Request::StopAndStartChild(name, reply)).await
+    }
+
     /// Removes a child that is down, and drops its declaration.
     ///
     /// # Errors

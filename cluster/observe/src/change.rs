@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
-use umbel_actors::Restart;
+use umbel_actors::supervision::ChildError;
 
 use crate::approvals::is_decision;
 use crate::durable::{KEY_CHANGES, Remedy};
@@ -237,18 +237,14 @@ async fn restart(trees: Vec<umbel_actors::SupervisorRef>, path: String) -> Resul
     while let Some((supervisor, rest)) = open.pop() {
         let Some(rest) = below(rest, supervisor.name()) else { continue };
         let Some(outline) = supervisor.outline(8, rest).await else { continue };
-        if let Some(child) = outline.supervisor.children.iter().find(|child| *child.name == *rest) {
-            if outline.supervisor.dynamic || child.restart == Restart::Temporary {
-                return Err(format!(
-                    "{path:?} was left running: its supervisor forgets a dynamic or temporary child that stops"
-                ));
-            }
-            supervisor.terminate_child(rest).await.map_err(|why| why.to_string())?;
-            return supervisor
-                .restart_child(rest)
-                .await
-                .map(drop)
-                .map_err(|why| format!("the child is stopped: {why}"));
+        if outline.supervisor.children.iter().any(|child| *child.name == *rest) {
+            let restarted = supervisor.stop_and_start_child(rest).await;
+            return restarted.map(drop).map_err(|why| match why {
+                ChildError::NotStarted { .. } => {
+                    format!("its supervisor tries again, because {}", why.reason())
+                }
+                _ => why.to_string(),
+            });
         }
         for nested in outline.below {
             open.push((nested, rest));

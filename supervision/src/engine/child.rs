@@ -61,14 +61,17 @@ pub enum AfterStop {
     StayDown,
     /// The child is removed.
     Remove,
-    /// The child is started again with its group.
+    /// The child is started again, with its group if it has one.
     Restart,
 }
 
 /// The change of a child that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Awaited {
+    /// A start after whose failure the child stays down.
     Start,
+    /// A start after whose failure the supervisor tries again.
+    Restart,
     Stop,
 }
 
@@ -122,7 +125,11 @@ impl Child {
     }
 
     pub(super) fn take_start_tickets(&mut self) -> Vec<Ticket> {
-        self.take_tickets(Awaited::Start)
+        [self.take_tickets(Awaited::Start), self.take_tickets(Awaited::Restart)].concat()
+    }
+
+    pub(super) fn awaits(&self, awaited: Awaited) -> bool {
+        self.tickets.iter().any(|(_, wanted)| *wanted == awaited)
     }
 
     pub(super) fn take_stop_tickets(&mut self) -> Vec<Ticket> {

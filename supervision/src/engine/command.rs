@@ -52,6 +52,14 @@ pub enum Input {
         /// The request to answer.
         ticket: Ticket,
     },
+    /// Restarts a child as after a failure, but at once and outside the restart limit. Answered when
+    /// it is running. A failed start is answered too, and is then a failure like any other.
+    StopAndStart {
+        /// The name of the child.
+        name: Arc<str>,
+        /// The request to answer.
+        ticket: Ticket,
+    },
     /// Removes a child that is down.
     Delete {
         /// The name of the child.
@@ -111,6 +119,8 @@ pub enum Refusal {
     Cancelled,
     /// The supervisor is stopping.
     Ending,
+    /// The child is temporary, so it never starts a second time.
+    Temporary,
 }
 
 /// The reason why a supervisor ends.

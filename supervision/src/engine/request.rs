@@ -113,6 +113,36 @@ impl Engine {
         }
     }
 
+    pub(super) fn stop_and_start(&mut self, name: &str, ticket: Ticket, now: Duration) {
+        let id = match self.find_restartable(name) {
+            Ok(id) => id,
+            Err(refusal) => {
+                self.out.push(Command::Answer(ticket, Err(refusal)));
+                return;
+            }
+        };
+        self.await_child(id, ticket, Awaited::Restart);
+        match self.first_of_group(id) {
+            Some(first) => self.restart_group(first, now, now),
+            None if self.children[&id].is_live() => self.stop(id, AfterStop::Restart, now),
+            None => self.start(id, now),
+        }
+    }
+
+    fn find_restartable(&self, name: &str) -> Result<ChildId, Refusal> {
+        let (id, child) = self.find(name).ok_or(Refusal::NotFound)?;
+        match child.state {
+            _ if matches!(self.mode, Mode::Ending(_) | Mode::Ended) => Err(Refusal::Ending),
+            _ if child.rules.restart == Restart::Temporary => Err(Refusal::Temporary),
+            State::Stopping { .. } => Err(Refusal::Stopping),
+            // The start in progress belongs to another request, or to a group that may begin with an older child.
+            _ if child.awaits(Awaited::Start) || self.group_restart.is_some() => {
+                Err(Refusal::Restarting)
+            }
+            _ => Ok(id),
+        }
+    }
+
     pub(super) fn delete(&mut self, name: &str, ticket: Ticket) {
         let answer = self.find_down(name);
         if let Ok(id) = answer {

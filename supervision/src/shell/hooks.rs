@@ -31,6 +31,7 @@ pub(crate) enum Request {
     Unresponsive(ChildId, ActorId),
     StartChild(Contained<Arc<Spec>>, oneshot::Sender<Result<ActorCell, ChildError>>),
     RestartChild(Arc<str>, oneshot::Sender<Result<ActorCell, ChildError>>),
+    StopAndStartChild(Arc<str>, oneshot::Sender<Result<ActorCell, ChildError>>),
     TerminateChild(Arc<str>, oneshot::Sender<Result<(), ChildError>>),
     DeleteChild(Arc<str>, oneshot::Sender<Result<(), ChildError>>),
     WhichChildren(oneshot::Sender<Vec<ChildSnapshot>>),
@@ -177,6 +178,10 @@ impl Shell {
             Request::RestartChild(name, reply) => {
                 let ticket = self.ticket(name.clone(), Reply::Actor(reply));
                 self.run(Input::Restart { name, ticket }).await;
+            }
+            Request::StopAndStartChild(name, reply) => {
+                let ticket = self.ticket(name.clone(), Reply::Actor(reply));
+                self.run(Input::StopAndStart { name, ticket }).await;
             }
             Request::TerminateChild(name, reply) => {
                 let ticket = self.ticket(name.clone(), Reply::Done(reply));

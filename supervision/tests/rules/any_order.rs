@@ -30,6 +30,7 @@ enum Op {
     Start(usize, Restart),
     Terminate(usize),
     Restart(usize),
+    StopAndStart(usize),
     Delete(usize),
 }
 
@@ -240,6 +241,19 @@ impl World {
         self.feed(Input::Add { child, name: name(n), rules, ticket });
     }
 
+    fn stop_and_start(&mut self, n: usize) {
+        let ticket = self.ticket();
+        let input = Input::StopAndStart { name: name(n), ticket };
+        let commands = self.engine.clone().step(self.now, input.clone());
+        if !matches!(commands[..], [Command::Answer(_, Err(_))]) {
+            let (id, _) = self.engine.find(&name(n)).expect("it was not refused");
+            self.ledger.doom(id);
+            self.not_before.remove(&id);
+            self.waits_until = self.waits_until.max(self.now);
+        }
+        self.feed(input);
+    }
+
     fn is_ending(&self) -> bool {
         self.ended || self.engine.ending().is_some()
     }
@@ -284,6 +298,7 @@ fn op() -> impl proptest::strategy::Strategy<Value = Op> {
         1 => (0..6_usize, restart()).prop_map(|(n, restart)| Op::Start(n, restart)),
         1 => (0..6_usize).prop_map(Op::Terminate),
         1 => (0..6_usize).prop_map(Op::Restart),
+        2 => (0..6_usize).prop_map(Op::StopAndStart),
         1 => (0..6_usize).prop_map(Op::Delete),
     ]
 }
@@ -353,7 +368,7 @@ proptest! {
                     world.feed(Input::Tick);
                 }
                 // A supervisor that is starting does not process requests.
-                Op::Start(..) | Op::Terminate(_) | Op::Restart(_) | Op::Delete(_)
+                Op::Start(..) | Op::Terminate(_) | Op::Restart(_) | Op::StopAndStart(_) | Op::Delete(_)
                     if !world.booted => {}
                 Op::Start(n, restart) => world.add(n, restart, backoff(n as u64 % 3)),
                 Op::Terminate(n) => {
@@ -374,6 +389,7 @@ proptest! {
                     }
                     world.feed(Input::Restart { name: name(n), ticket });
                 }
+                Op::StopAndStart(n) => world.stop_and_start(n),
                 Op::Delete(n) => {
                     let ticket = world.ticket();
                     world.feed(Input::Delete { name: name(n), ticket });

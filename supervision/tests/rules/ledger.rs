@@ -73,6 +73,11 @@ impl Ledger {
         if self.restarts.len() > self.intensity.restarts as usize {
             self.give_up_due.get_or_insert(id);
         }
+        self.doom(id);
+    }
+
+    /// Records a restart without counting it.
+    pub(crate) fn doom(&mut self, id: ChildId) {
         self.moment += 1;
         self.failures.push((self.moment, id));
     }

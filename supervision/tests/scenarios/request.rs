@@ -200,3 +200,60 @@ async fn a_declaration_keeps_its_handle_until_a_supervisor_takes_it() {
     assert_eq!(spec.name(), "it");
     let _ = Supervisor::new("root", Strategy::OneForOne).child(spec);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_and_start_follows_the_strategy_and_uses_no_restart() {
+    for (strategy, log) in [
+        (Strategy::OneForOne, "-b +b"),
+        (Strategy::RestForOne, "-c -b +b +c"),
+        (Strategy::OneForAll, "-c -b -a +a +b +c"),
+    ] {
+        let fixture = Fixture::default();
+        let mut root = Supervisor::new("root", strategy).intensity(0, SECOND);
+        for name in ["a", "b", "c"] {
+            root = root.child(fixture.child(name).backoff(Backoff::constant(1000 * SECOND)));
+        }
+        let root = root.start().await.unwrap();
+        fixture.take_log();
+        let b = root.stop_and_start_child("b").await.unwrap();
+        until_state(&root, "c", ChildState::Running).await;
+        assert_eq!((b, &*fixture.take_log()), (cell_of(&root, "b").await, log));
+        root.stop().await;
+        fixture.assert_empty().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_and_start_whose_start_fails_returns_the_cause_and_is_retried() {
+    for strategy in [Strategy::OneForOne, Strategy::OneForAll] {
+        let fixture = Fixture::default();
+        let bad = Script { start: Act::Fail, ..Script::default() };
+        let it = fixture.changing("it", move |n| if n == 1 { bad } else { Script::default() });
+        let root = Supervisor::new("root", strategy).child(it).start().await.unwrap();
+        let (first, second) =
+            tokio::join!(biased; root.stop_and_start_child("it"), root.stop_and_start_child("it"));
+        assert!(first.unwrap_err().reason().contains("test failure"));
+        assert!(matches!(second, Err(ChildError::NotDown { .. })));
+        until_state(&root, "it", ChildState::Running).await;
+        root.stop().await;
+        fixture.assert_empty().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_and_start_keeps_dynamic_and_expendable_children_and_refuses_temporary_ones() {
+    for root in [Supervisor::dynamic("root"), Supervisor::new("root", Strategy::OneForOne)] {
+        let (fixture, root) = (Fixture::default(), root.start().await.unwrap());
+        root.start_child(fixture.child("plain")).await.unwrap();
+        root.start_child(fixture.child("spare").expendable()).await.unwrap();
+        root.start_child(fixture.child("once").restart(Restart::Temporary)).await.unwrap();
+        fixture.take_log();
+        root.stop_and_start_child("plain").await.unwrap();
+        root.stop_and_start_child("spare").await.unwrap();
+        let refused = root.stop_and_start_child("once").await;
+        assert!(matches!(refused, Err(ChildError::Temporary { .. })));
+        assert_eq!(fixture.take_log(), "-plain +plain -spare +spare");
+        root.stop().await;
+        fixture.assert_empty().await;
+    }
+}
