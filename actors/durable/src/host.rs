@@ -4,17 +4,16 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::time::{sleep, timeout_at};
 use umbel_actors::__private::after;
 use umbel_actors::__private::task;
 use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 
-use crate::inbox::Tenure;
+use crate::inbox::WorkerId;
 use crate::limits::millis;
 use crate::stage::Inboxes;
-use crate::store::{Sweep, shards};
+use crate::store::Sweep;
 use crate::worker::{Parts, work};
 
 /// The time that the running turns have if the host stops without its system.
@@ -30,8 +29,7 @@ pub(crate) const CANCELLED: &str = "turns were cancelled, because they did not e
 pub(crate) struct Host {
     parts: Parts,
     all: Arc<Inboxes>,
-    /// All shards, if there is no cluster.
-    tenures: Vec<Tenure>,
+    worker: Option<WorkerId>,
     task: Option<tokio_util::task::AbortOnDropHandle<Infallible>>,
 }
 
@@ -41,7 +39,7 @@ pub(crate) struct Crashed;
 
 impl Host {
     pub(crate) fn new(parts: Parts, all: Arc<Inboxes>) -> Self {
-        Self { parts, all, tenures: Vec::new(), task: None }
+        Self { parts, all, worker: None, task: None }
     }
 }
 
@@ -50,17 +48,14 @@ impl Actor for Host {
 
     async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
         let parts = self.parts.clone();
-        parts.inbox.open();
-        if parts.shared.cluster.is_none() {
-            self.tenures = shards().map(|shard| parts.inbox.grant(shard, None)).collect();
-        }
+        let worker = *self.worker.insert(parts.inbox.open());
         // The context cancels its own tasks before `stopped`, which still needs the worker.
         let (alive, ended) = tokio::sync::oneshot::channel::<()>();
         let task = task::spawn(Box::pin(async move {
             let _alive = alive;
             tokio::select! {
                 biased;
-                never = work(parts.clone()) => never,
+                never = work(parts.clone(), worker) => never,
                 never = sweep(&parts) => never,
             }
         }));
@@ -81,7 +76,7 @@ impl Actor for Host {
             let _ = timeout_at(end, self.all.drain()).await;
         }
         let until = end.unwrap_or_else(|| after(STOP_WITHIN));
-        if join_all(shards().map(|shard| inbox.release(shard, until))).await.contains(&false) {
+        if !inbox.finish_all(until).await {
             return Err(CANCELLED.into());
         }
         Ok(())
@@ -90,7 +85,9 @@ impl Actor for Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        self.parts.inbox.close();
+        if let Some(worker) = self.worker {
+            self.parts.inbox.close(worker);
+        }
     }
 }
 

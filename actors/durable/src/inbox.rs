@@ -4,6 +4,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -34,12 +35,18 @@ struct Content {
     granted: u64,
     /// The leases of the last grant of each shard, on a cluster.
     leases: [Option<[Arc<Lease>; 2]>; SHARDS],
-    has_worker: bool,
+    /// The worker that takes the inputs. A cancelled one can briefly outlive the start of the next.
+    worker: Option<WorkerId>,
+    workers: u64,
     /// True from the unload of the kind's module until the next worker starts.
     is_unloaded: bool,
     /// For each [`Suspension`], whether it applies.
     suspensions: [bool; 2],
 }
+
+/// One incarnation of the worker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct WorkerId(u64);
 
 pub(crate) enum Input {
     Request(Request, Instant, Caller),
@@ -76,7 +83,7 @@ pub(crate) enum Notice {
     Release(u8, Instant, oneshot::Sender<bool>),
 }
 
-/// This node's right to hold a shard. Dropping it ends the turns of the shard at once.
+/// This node's right to hold a shard, whichever worker runs. Dropping it ends the turns of the shard at once.
 pub struct Tenure {
     inbox: Arc<Inbox>,
     shard: u8,
@@ -91,7 +98,8 @@ impl Inbox {
             grants: [None; SHARDS],
             granted: 0,
             leases: [const { None }; SHARDS],
-            has_worker: false,
+            worker: None,
+            workers: 0,
             is_unloaded: false,
             suspensions: [false; 2],
         };
@@ -126,7 +134,8 @@ impl Inbox {
     /// Passes a request to the worker. Its caller waits for `within`.
     pub fn submit(&self, request: Request, within: Duration, caller: Caller) {
         let mut content = self.content.lock();
-        if !content.has_worker || content.grants[usize::from(shard_of(&request.key))].is_none() {
+        if content.worker.is_none() || content.grants[usize::from(shard_of(&request.key))].is_none()
+        {
             drop(content);
             return caller.answer(Outcome::Later("this node does not run the actor now".into()));
         }
@@ -141,27 +150,38 @@ impl Inbox {
     }
 
     /// Begins the inputs of a new worker with the current grants.
-    pub(crate) fn open(&self) {
+    pub(crate) fn open(&self) -> WorkerId {
         let mut content = self.content.lock();
-        content.has_worker = true;
+        content.workers += 1;
+        let worker = WorkerId(content.workers);
+        content.worker = Some(worker);
         content.is_unloaded = false;
         let granted = shards().filter(|it| content.grants[usize::from(*it)].is_some());
         content.inputs = granted.map(Input::Grant).collect();
+        worker
     }
 
     /// Refuses further requests, and those that no worker has taken.
-    pub(crate) fn close(&self) {
-        self.content.lock().has_worker = false;
-        for input in self.take().0 {
+    pub(crate) fn close(&self, worker: WorkerId) {
+        let mut content = self.content.lock();
+        if content.worker.take_if(|it| *it == worker).is_none() {
+            return;
+        }
+        let inputs = take(&mut content.inputs);
+        drop(content);
+        for input in inputs {
             if let Input::Request(_, _, caller) = input {
                 caller.answer(Outcome::Later("the worker of the actor has stopped".into()));
             }
         }
     }
 
-    /// Returns the inputs and the hints.
-    pub(crate) fn take(&self) -> (Vec<Input>, u64) {
+    /// Returns the inputs and the hints. A worker that was replaced gets none.
+    pub(crate) fn take(&self, worker: WorkerId) -> (Vec<Input>, u64) {
         let content = &mut *self.content.lock();
+        if content.worker != Some(worker) {
+            return (Vec::new(), 0);
+        }
         (take(&mut content.inputs), take(&mut content.hints))
     }
 
@@ -174,18 +194,28 @@ impl Inbox {
 
     /// Ends the grant of a shard when its turns are committed, and cancels them at `until`. Returns `false` if it has lost any.
     pub async fn release(&self, shard: u8, until: Instant) -> bool {
-        let (waiter, released) = oneshot::channel();
+        let Some((number, has_finished)) = self.finish(shard, until).await else { return true };
+        self.revoke(shard, number);
+        has_finished
+    }
+
+    /// Ends the turns of all shards as [`release`](Self::release) does, but leaves their grants to the next worker.
+    pub(crate) async fn finish_all(&self, until: Instant) -> bool {
+        let ends = join_all(shards().map(|shard| self.finish(shard, until))).await;
+        ends.into_iter().flatten().all(|(_, has_finished)| has_finished)
+    }
+
+    /// Lets the worker give up a granted shard. Returns the number of that grant, and whether no turn was lost.
+    async fn finish(&self, shard: u8, until: Instant) -> Option<(u64, bool)> {
+        let (waiter, finished) = oneshot::channel();
         let number = {
             let mut content = self.content.lock();
-            let grant = content.grants[usize::from(shard)];
-            let Some(number) = grant else { return true };
+            let number = content.grants[usize::from(shard)]?;
             self.push(&mut content, Input::Notice(Notice::Release(shard, until, waiter)));
             number
         };
         // A worker that has failed has reported that itself.
-        let has_finished = released.await.unwrap_or(true);
-        self.revoke(shard, number);
-        has_finished
+        Some((number, finished.await.unwrap_or(true)))
     }
 
     pub(crate) fn suspend(&self, why: Suspension) {
@@ -250,7 +280,7 @@ impl Inbox {
     }
 
     fn push(&self, content: &mut Content, input: Input) {
-        if content.has_worker {
+        if content.worker.is_some() {
             content.inputs.push(input);
             self.changed.notify_one();
         }

@@ -6,9 +6,10 @@ mod standby;
 use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use umbel_actors::{Shutdown, Strategy, Supervisor, SupervisorRef};
+use umbel_actors::{Backoff, Shutdown, Strategy, Supervisor, SupervisorRef};
 
 pub use self::owned::OwnedKind;
 use self::standby::Standby;
@@ -21,9 +22,14 @@ use crate::options::{Failover, Options};
 use crate::runner::{self, Runner};
 use crate::shared::Shared;
 use crate::stage::Inboxes;
+use crate::store::shards;
 use crate::worker::Parts;
 
 const SAME_NAME: &str = "another type has the same name";
+
+/// The delay before the restart of a worker that no module owns.
+const RESTART_AFTER: Backoff =
+    Backoff::exponential(Duration::from_millis(10), Duration::from_secs(5));
 
 /// The kinds of one store on a node.
 pub(crate) struct Kinds {
@@ -89,7 +95,7 @@ impl Kinds {
             }
             None => {
                 self.shared.inbox(kind.name).resume(Suspension::Owner);
-                slot.insert(self.start_worker(kind, options.into()).await?).failover
+                slot.insert(self.start_worker(kind, options.into(), false).await?).failover
             }
         };
         drop(slot);
@@ -121,7 +127,12 @@ impl Kinds {
         Ok(())
     }
 
-    async fn start_worker(&self, kind: Kind, options: Arc<Options>) -> Result<Running, StartError> {
+    async fn start_worker(
+        &self,
+        kind: Kind,
+        options: Arc<Options>,
+        is_owned: bool,
+    ) -> Result<Running, StartError> {
         let failover = kind.failover(&options);
         let Kind { name: kind, of, is_pure, runner, .. } = kind;
         let (inbox, system) = (self.shared.inbox(kind), &self.shared.system);
@@ -133,20 +144,20 @@ impl Kinds {
         let options = Arc::downgrade(&parts.options);
         let name = format!("durable/{kind}");
         let all = self.inboxes.clone();
-        let make = move || Host::new(parts.clone(), all.clone());
+        // Without a cluster, the tree has all shards until it ends.
+        let own_shards = shards().filter(|_| self.shared.cluster.is_none());
+        let tenures = Vec::from_iter(own_shards.map(|shard| parts.inbox.grant(shard, None)));
+        let make = move || {
+            let _kept = &tenures;
+            Host::new(parts.clone(), all.clone())
+        };
         // The host limits its own time, by the deadline of the shutdown.
         let host = system.supervised(format!("{name}/worker"), make).shutdown(Shutdown::Infinity);
+        // Only a module would start the tree again after it has given up.
+        let host = if is_owned { host } else { host.backoff(RESTART_AFTER).uncounted_if(|| true) };
         let tree = system.supervise(Supervisor::new(name, Strategy::OneForOne).child(host)).await;
         let tree = tree.map_err(|why| StartError::NotStarted { kind, why: why.to_string() })?;
-        Ok(Running {
-            of,
-            failover,
-            options,
-            tree,
-            is_owned: false,
-            standby: None,
-            has_warned: false,
-        })
+        Ok(Running { of, failover, options, tree, is_owned, standby: None, has_warned: false })
     }
 
     /// Lets the cluster grant shards of a kind to this node.

@@ -26,7 +26,7 @@ use crate::durable::turn::Setting;
 use crate::engine::{Ending, Engine, Now, Output, Profile, Start};
 use crate::feeds::Announcer;
 use crate::health::Reporter;
-use crate::inbox::{Control, Inbox, Input};
+use crate::inbox::{Control, Inbox, Input, WorkerId};
 use crate::limits::millis;
 use crate::options::{Failover, Options};
 use crate::releases::{Releases, RunningTurn};
@@ -51,6 +51,7 @@ pub(crate) struct Parts {
 }
 
 struct Worker {
+    id: WorkerId,
     parts: Parts,
     setting: Arc<Setting>,
     engine: Engine,
@@ -71,7 +72,7 @@ struct Worker {
 }
 
 /// Runs the worker of a kind until the future is dropped.
-pub(crate) async fn work(parts: Parts) -> Infallible {
+pub(crate) async fn work(parts: Parts, id: WorkerId) -> Infallible {
     let Parts { ref shared, kind, is_pure, .. } = parts;
     let options = parts.options.lock().clone();
     let setting = parts.setting(options.clone());
@@ -84,6 +85,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     engine.set_polls_from(shared.queues().join_polls());
     let reporter = Reporter::new(shared.health.clone(), kind);
     let mut worker = Worker {
+        id,
         announcer: Announcer::new(shared.feeds.clone(), kind),
         _publishing: parts.publish(&setting.options),
         parts,
@@ -139,7 +141,7 @@ impl Worker {
     /// Does all that needs no waiting. Returns `true` if further turns may be ready.
     fn step(&mut self, slice: &mut TimeSlice) -> bool {
         self.engine.set_overlap(self.parts.shared.store.overlap());
-        let (inputs, hints) = self.parts.inbox.take();
+        let (inputs, hints) = self.parts.inbox.take(self.id);
         for input in inputs {
             match input {
                 Input::Request(request, until, caller) => {

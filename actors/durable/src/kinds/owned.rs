@@ -56,8 +56,7 @@ impl OwnedKind {
                     ended.stop_standby().await;
                 }
                 self.inbox.suspend(Suspension::Owner);
-                let running = self.kinds.start_worker(self.kind, self.options.clone()).await?;
-                slot.insert(Running { is_owned: true, ..running })
+                slot.insert(self.kinds.start_worker(self.kind, self.options.clone(), true).await?)
             }
         };
         if running.standby.is_none() {
