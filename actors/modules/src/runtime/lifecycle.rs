@@ -104,9 +104,12 @@ impl Actor for Door {
         _: ActorRef<Nothing>,
         (): (),
     ) -> Result<JoinSet<()>, ActorProcessingErr> {
-        *self.status.start.lock() = Start::Children;
-        for view in &self.views {
-            self.context.services().deregister(view).await;
+        // If this child restarts alone, no `on_startup` follows that would register the services again.
+        if !self.status.is_up() {
+            *self.status.start.lock() = Start::Children;
+            for view in &self.views {
+                self.context.services().deregister(view).await;
+            }
         }
         let mut required = Requirements::acquire(&self.required).await;
         let (door, mut watching) = (self.clone(), JoinSet::new());

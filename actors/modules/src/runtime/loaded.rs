@@ -117,8 +117,10 @@ impl Loaded {
         ChildSpec::new("guard", move |supervisor: ActorCell| {
             let loaded = loaded.clone();
             async move {
-                // The only child so far is the instance, which starts before the guard.
-                loaded.serving.send_replace(supervisor.get_children().into_iter().next());
+                // At the first start under this supervisor, its only child is the instance.
+                if loaded.supervisor().as_ref() != Some(&supervisor) {
+                    loaded.serving.send_replace(supervisor.get_children().into_iter().next());
+                }
                 let instance = loaded.current();
                 let guard = Guard {
                     serving: loaded.serving.subscribe(),
