@@ -1,10 +1,13 @@
 //! The way of sandboxes and templates from the table to the state directory, and back after a restart.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+use umbel_actors::SupervisorRef;
 
 use crate::instance::{Image, Plan};
 use crate::sandbox::actor::Sandbox;
@@ -12,6 +15,9 @@ use crate::sandboxes::Shared;
 use crate::store::{Content, Record, Store};
 use crate::table::Entry;
 use crate::{Bandwidth, Keep, SandboxError, SandboxView, State, Template, pool};
+
+/// The pause between two looks for the next incarnation of the sandboxes' supervisor.
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// One moment on both clocks. Only Unix times mean the same after a restart.
 #[derive(Clone, Copy)]
@@ -71,6 +77,34 @@ impl Shared {
             self.templates.lock().insert(name.clone(), template);
             if size > 0 {
                 pool::resize(self, &name, size);
+            }
+        }
+    }
+
+    /// Adds the hibernated sandboxes again after each restart of their supervisor, which forgets its children.
+    pub(crate) async fn load_after_restarts(self: &Arc<Self>, store: &Arc<Store>) -> Infallible {
+        let mut children = self.next_children(None).await;
+        loop {
+            children.ended().await;
+            children = self.next_children(Some(&children)).await;
+            let reading = store.clone();
+            let read = spawn_blocking(move || reading.read_sandboxes()).await;
+            match read.unwrap_or_else(|why| Err(why.into())) {
+                Ok(mut sandboxes) => {
+                    sandboxes.retain(|(it, _)| !self.table.lock().entries.contains_key(&it.id));
+                    self.load(store, Content { sandboxes, ..Content::default() }).await;
+                }
+                Err(why) => store.report(format!("cannot load the hibernated sandboxes: {why}")),
+            }
+        }
+    }
+
+    /// Waits until the sandboxes have another supervisor than the `former` one.
+    async fn next_children(&self, former: Option<&SupervisorRef>) -> SupervisorRef {
+        loop {
+            match self.children().await {
+                Some(next) if former.is_none_or(|it| it.cell() != next.cell()) => return next,
+                _ => sleep(LOOK_INTERVAL).await,
             }
         }
     }

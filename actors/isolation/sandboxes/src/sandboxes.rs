@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Once};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
-use umbel_actors::{ChildSpec, Strategy, Supervisor, SupervisorRef, System};
+use umbel_actors::{Backoff, ChildSpec, Strategy, Supervisor, SupervisorRef, System};
 use umbel_confine::Host;
 
 use crate::audit::Audit;
@@ -25,9 +26,11 @@ use crate::{
 #[derive(Clone)]
 pub struct Sandboxes {
     pub(crate) shared: Arc<Shared>,
-    supervisor: SupervisorRef,
     by: Arc<str>,
 }
+
+/// The name of the supervisor that has the sandboxes as its children.
+pub(crate) const ALL: &str = "all";
 
 /// The state that the handles and all actors have in common.
 pub(crate) struct Shared {
@@ -37,7 +40,7 @@ pub(crate) struct Shared {
     pub(crate) support: HostSupport,
     pub(crate) audit: Audit,
     pub(crate) store: Option<Arc<Store>>,
-    pub(crate) children: SupervisorRef,
+    pub(crate) supervisor: SupervisorRef,
     pub(crate) table: Mutex<Table>,
     pub(crate) templates: Mutex<BTreeMap<String, Template>>,
     /// The templates whose tools were found.
@@ -93,10 +96,9 @@ impl Sandboxes {
             let (audit, writer) = Audit::open(system, options.audit.clone()).await?;
             // Children stop in reverse order, so the log records the end of each sandbox.
             let tree = Supervisor::new("sandboxes", Strategy::OneForOne)
-                .child(writer)
-                .child(ChildSpec::supervisor("all", || Supervisor::dynamic("all")));
+                .child(restarted_always(writer))
+                .child(restarted_always(ChildSpec::supervisor(ALL, || Supervisor::dynamic(ALL))));
             let supervisor = system.supervise(tree).await.map_err(SandboxError::failed)?;
-            let children = supervisor.supervisor("all").await.ok().flatten();
             let cores = std::thread::available_parallelism().map_or(1, usize::from);
             let shared = Arc::new(Shared {
                 system: system.clone(),
@@ -105,7 +107,7 @@ impl Sandboxes {
                 support,
                 audit,
                 store: store.clone(),
-                children: children.ok_or_else(|| SandboxError::failed("the system is stopping"))?,
+                supervisor: supervisor.clone(),
                 table: Mutex::default(),
                 templates: Mutex::new(template::built_in()),
                 has_tools: Mutex::default(),
@@ -121,17 +123,21 @@ impl Sandboxes {
             }
             if let Some((store, content)) = store.zip(content) {
                 shared.load(&store, content).await;
-                let supervisor = supervisor.clone();
+                let shared = shared.clone();
                 // The shutdown of the system frees the directory, too.
                 tokio::spawn(async move {
-                    supervisor.ended().await;
+                    tokio::select! {
+                        biased;
+                        () = shared.supervisor.ended() => {}
+                        never = shared.load_after_restarts(&store) => match never {},
+                    }
                     store.close().await;
                 });
             }
             let for_pools = shared.clone();
             let pools = system.supervised("sandbox-pools", move || pool::Filler(for_pools.clone()));
-            supervisor.start_child(pools).await.map_err(SandboxError::failed)?;
-            let sandboxes = Self { shared, supervisor, by: "program".into() };
+            supervisor.start_child(restarted_always(pools)).await.map_err(SandboxError::failed)?;
+            let sandboxes = Self { shared, by: "program".into() };
             for (name, template) in &sandboxes.shared.options.templates {
                 if let Err(why) = sandboxes.templates().register(name, template.clone()) {
                     sandboxes.shutdown().await;
@@ -177,7 +183,7 @@ impl Sandboxes {
         pool::resize(&self.shared, template, options.size);
         tokio::select! {
             filled = pool::filled(&self.shared, template) => filled,
-            () = self.supervisor.ended() => Err(SandboxError::failed("the sandboxes were shut down")),
+            () = self.shared.supervisor.ended() => Err(SandboxError::failed("the sandboxes were shut down")),
         }
     }
 
@@ -272,7 +278,7 @@ impl Sandboxes {
     /// With a [state directory](SandboxesOptions::state_directory), it hibernates the sandboxes of
     /// agents instead, and keeps their images. It does not wait for their commands.
     pub async fn shutdown(&self) {
-        self.supervisor.stop().await;
+        self.shared.supervisor.stop().await;
         if let Some(store) = self.shared.store.clone() {
             store.close().await;
         }
@@ -281,6 +287,12 @@ impl Sandboxes {
     fn reference(&self, entry: &Entry) -> SandboxRef {
         SandboxRef { by: self.by.clone(), ..entry.sandbox.clone() }
     }
+}
+
+/// Exempts a child from the restart limit, because no other supervisor would start the tree again.
+fn restarted_always<H>(child: ChildSpec<H>) -> ChildSpec<H> {
+    let backoff = Backoff::exponential(Duration::from_millis(10), Duration::from_secs(5));
+    child.backoff(backoff).uncounted_if(|| true)
 }
 
 /// Returns whether a sandbox exists and has its files. One that has failed may still have them in an image.
@@ -296,7 +308,7 @@ pub fn has_state_directory(sandboxes: &Sandboxes) -> bool {
 
 /// Waits until the supervisor of the sandboxes has ended.
 pub async fn ended(sandboxes: &Sandboxes) {
-    sandboxes.supervisor.ended().await;
+    sandboxes.shared.supervisor.ended().await;
 }
 
 /// Registers the new templates of other options.

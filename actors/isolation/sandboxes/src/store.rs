@@ -78,9 +78,12 @@ impl Store {
             record::read_template(name, path).map(|template| (name.to_owned(), template))
         })?;
         self.inherited.lock().extend(templates.iter().map(|(name, _)| name.clone()));
-        let sandboxes =
-            self.read_all(SANDBOXES, |id, path| Ok((Record::read(id, path)?, path.to_owned())))?;
-        Ok(Content { templates, sandboxes })
+        Ok(Content { templates, sandboxes: self.read_sandboxes()? })
+    }
+
+    /// Reads the records of the hibernated sandboxes. It blocks.
+    pub(crate) fn read_sandboxes(&self) -> io::Result<Vec<(Record, PathBuf)>> {
+        self.read_all(SANDBOXES, |id, path| Ok((Record::read(id, path)?, path.to_owned())))
     }
 
     /// Reads the entries of a folder in the order of their names. Reports and skips the unreadable ones.

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_actors::{Address, ChildSpec, Restart, Shutdown};
+use umbel_actors::{Address, ChildSpec, Restart, Shutdown, SupervisorRef};
 
 use crate::create::Settings;
 use crate::instance::{Instance, Plan};
@@ -13,7 +13,7 @@ use crate::network::{Guard, Policy};
 use crate::pool::Pool;
 use crate::sandbox::SandboxMessage;
 use crate::sandbox::actor::Sandbox;
-use crate::sandboxes::Shared;
+use crate::sandboxes::{ALL, Shared};
 use crate::store::Slot;
 use crate::{
     AuditRecord, Create, SandboxError, SandboxRef, SandboxView, State, Template, audit, template,
@@ -169,10 +169,19 @@ impl Shared {
         let shutdown = self.store.as_ref().map_or(Shutdown::DEFAULT, |_| HIBERNATE_ALL);
         // A restart would be of no use, because the state was in the sandbox's processes.
         let child = child.restart(Restart::Temporary).shutdown(shutdown);
-        self.children.start_child(child).await.map(drop).map_err(|why| {
+        let started = match self.children().await {
+            Some(children) => children.start_child(child).await.map_err(|why| why.to_string()),
+            None => Err("the supervisor of the sandboxes is not running".to_owned()),
+        };
+        started.map(drop).map_err(|why| {
             self.remove(id);
             SandboxError::Failed(format!("cannot start a sandbox: {why}"))
         })
+    }
+
+    /// Returns the current incarnation of the sandboxes' supervisor, if it runs.
+    pub(crate) async fn children(&self) -> Option<SupervisorRef> {
+        self.supervisor.supervisor(ALL).await.ok().flatten()
     }
 
     pub(crate) fn plan(

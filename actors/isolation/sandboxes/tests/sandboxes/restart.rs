@@ -301,3 +301,39 @@ async fn a_termination_that_overtakes_a_hibernation_or_a_resume_leaves_no_image(
         (vec![], vec![])
     );
 }
+
+#[tokio::test]
+async fn after_the_restart_and_the_kill_of_each_child_sandboxes_start_and_kept_ones_resume() {
+    let (root, system) = (open_directory(), System::new("test"));
+    let mut options = SandboxesOptions::from_env().unwrap();
+    keep_in(root.path())(&mut options);
+    let sandboxes = Sandboxes::start(&system, options).await.unwrap();
+    let tree = system.trees(1).0.remove(0);
+    sandboxes.templates().register("small", Template::default()).unwrap();
+    let create = async || sandboxes.create(Create::new("ada").template("small")).await;
+    let kept = create().await.unwrap();
+    shell(&kept, "echo tea >kept").await;
+    let id = kept.id();
+    let has_file = async || {
+        let Some(kept) = sandboxes.get(id) else { return false };
+        kept.run(command(["cat", "kept"])).await.is_ok_and(|it| it.stdout == "tea\n")
+    };
+    for place in 0..tree.count_children().await.unwrap().specs {
+        for is_killed in [false, true] {
+            sandboxes.get(id).unwrap().hibernate(Keep::Files).await.unwrap();
+            let child = async || tree.which_children().await.unwrap().remove(place);
+            let former = child().await;
+            if is_killed {
+                let mut actors = tree.cell().get_children().into_iter();
+                actors.find(|it| Some(it.get_id().to_string()) == former.actor).unwrap().kill();
+            } else {
+                tree.stop_and_start_child(former.name.clone()).await.unwrap();
+            }
+            until("it has restarted", async || child().await.restarts > former.restarts).await;
+            until("the kept sandbox has its file", &has_file).await;
+            create().await.unwrap().terminate().await.unwrap();
+        }
+    }
+    sandboxes.shutdown().await;
+    assert_eq!(sandboxes.problems(), [""; 0]);
+}
