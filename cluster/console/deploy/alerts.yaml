@@ -171,6 +171,11 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.instance }} has a leader, but no lease", command: umbel why no_lease }
+      - alert: UmbelNoHolder
+        expr: max by (job) (umbel_attention{rule="no_holder"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "Shards of {{ $labels.job }} have no holder", command: umbel why no_holder }
       - alert: UmbelCannotServe
         expr: umbel_attention{rule="cannot_serve"} > 0
         for: 1m

@@ -53,6 +53,8 @@ pub struct OwnershipReading {
     pub moves: u64,
     /// The types of entities that the node offers. Their texts are not yet escaped.
     pub entities: Vec<Entities>,
+    /// The shards of those types that run nowhere, each with the name of its type.
+    pub unheld: Vec<(String, u16)>,
 }
 
 /// A quorum other than the node's.
@@ -108,6 +110,9 @@ impl Observer {
         for it in &mut reading.entities {
             (it.name, it.node) = (clean(&it.name), self.me.clone());
             it.hottest.iter_mut().for_each(|hot| hot.key = clean(&hot.key));
+        }
+        for (name, _) in &mut reading.unheld {
+            *name = clean(name);
         }
         Some(reading)
     }

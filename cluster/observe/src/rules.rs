@@ -27,7 +27,7 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 pub(crate) const COUNTED_MAX: usize = 100;
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 52] = [
+pub(crate) const NAMES: [&str; 53] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -59,6 +59,7 @@ pub(crate) const NAMES: [&str; 52] = [
     "voter_disk",
     "no_quorum",
     "no_lease",
+    "no_holder",
     "cannot_serve",
     "log_went_back",
     "old_format",

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
-use super::tracker::{PAUSED_MAX_MS, SHOWN_FOR_MS, UNLEASED_MAX_MS};
+use super::tracker::{PAUSED_MAX_MS, SHOWN_FOR_MS, UNHELD_MAX_MS, UNLEASED_MAX_MS};
 use super::*;
 use crate::rules::{self, ownership::LONG_QUEUE};
 use crate::schema::HotKey;
@@ -44,6 +44,25 @@ fn found(node: &str, samples: &[(u64, &OwnershipReading)]) -> Vec<Finding> {
 
 fn titles(node: &str, samples: &[(u64, &OwnershipReading)]) -> Vec<String> {
     found(node, samples).into_iter().map(|it| it.title).collect()
+}
+
+#[test]
+fn a_shard_that_stays_without_a_holder_is_one_finding_and_a_series_of_hand_overs_is_none() {
+    let [first, second] = [0, 1].map(|shard| with(|it| it.unheld = vec![("carts".into(), shard)]));
+    let lasting = [(0, &first), (UNHELD_MAX_MS, &first)];
+    assert_eq!(titles("b", &lasting), ["Shards of carts have no holder."]);
+    let mut reports = [found("a", &lasting), found("b", &lasting)].concat();
+    rules::ownership::merge(&mut reports);
+    assert_eq!(Vec::from_iter(reports.iter().map(|it| &it.nodes)), [&["a", "b"]]);
+
+    let outdated = OwnershipReading { lease: None, leader: None, ..first.clone() };
+    for samples in [
+        [(0, &first), (1, &first), (UNHELD_MAX_MS - 1, &first)],
+        [(0, &first), (1, &second), (UNHELD_MAX_MS, &first)],
+        [(0, &first), (1, &first), (UNHELD_MAX_MS, &outdated)],
+    ] {
+        assert_eq!(titles("b", &samples), [""; 0]);
+    }
 }
 
 #[test]

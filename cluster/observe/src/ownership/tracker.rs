@@ -8,6 +8,9 @@ use crate::sorted::SortedMap;
 /// Time for which a node may be without a lease although it has a leader. A start needs less.
 pub(super) const UNLEASED_MAX_MS: u64 = 5000;
 
+/// Time for which a shard may be without a holder. A hand-over needs less.
+pub(super) const UNHELD_MAX_MS: u64 = 5000;
+
 /// Time for which balancing may be paused without a finding. Planned work needs less.
 pub(super) const PAUSED_MAX_MS: u64 = 15 * 60_000;
 
@@ -22,6 +25,8 @@ pub(crate) struct Tracker {
     pub(super) sync_ms: Option<f64>,
     unleased_since_ms: Option<u64>,
     paused_since_ms: Option<u64>,
+    /// The time since which each shard has had no holder, by its type and its number.
+    unheld_since_ms: SortedMap<(String, u16), u64>,
     /// The lost states, the lost messages, the evictions and the drops of each type.
     bursts: SortedMap<String, [Burst; 4]>,
 }
@@ -56,6 +61,11 @@ impl Tracker {
         self.unleased_since_ms =
             since(is_unleased && reading.leader.is_some(), self.unleased_since_ms);
         self.paused_since_ms = since(reading.is_balancing_paused, self.paused_since_ms);
+        let before = std::mem::take(&mut self.unheld_since_ms);
+        // Without a lease, the node's table may be outdated.
+        for shard in reading.unheld.iter().filter(|_| reading.lease.is_some()) {
+            self.unheld_since_ms.insert(shard.clone(), *before.get(shard).unwrap_or(&now_ms));
+        }
         for it in &reading.entities {
             let totals = [it.lost_states, it.lost_messages, it.evicted, it.dropped];
             for (burst, total) in self.bursts.or_default(it.name.clone()).iter_mut().zip(totals) {
@@ -103,8 +113,16 @@ impl Tracker {
                     .map(|ms| rules::balancing_paused(me, ms)),
             );
         }
+        findings.extend(reading.entities.iter().filter_map(|it| self.unheld(me, it, now_ms)));
         findings.extend(reading.entities.iter().flat_map(|it| self.findings_on(it, now_ms)));
         findings
+    }
+
+    fn unheld(&self, me: &str, entities: &Entities, now_ms: u64) -> Option<Finding> {
+        let shards = self.unheld_since_ms.iter().filter(|((name, _), _)| *name == entities.name);
+        let times = shards.map(|(_, since)| now_ms - since).filter(|ms| *ms >= UNHELD_MAX_MS);
+        let longest = times.clone().max()?;
+        Some(rules::no_holder(me, &entities.name, times.count() as u64, longest))
     }
 
     fn findings_on(&self, entities: &Entities, now_ms: u64) -> impl Iterator<Item = Finding> {

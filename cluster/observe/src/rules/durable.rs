@@ -23,8 +23,8 @@ pub(crate) fn outage(node: &str, cause: &str, for_ms: u64) -> Finding {
 
 /// Applies the rules to a node's own row of a kind.
 pub(crate) fn of_node(kind: &DurableKind) -> Vec<Finding> {
-    let on = |node| {
-        [went_back(&kind.name, node), contested(&kind.name, node), failing(&kind.name, node)]
+    let on = |node: &DurableNode| {
+        [no_worker, went_back, contested, failing].map(|rule| rule(&kind.name, node))
     };
     let stored = [dead_letters(kind), late_mail(kind), projection_stalled(kind)];
     kind.nodes.iter().flat_map(on).chain(stored).flatten().collect()
@@ -58,6 +58,19 @@ pub(crate) fn merge(data: &mut Data) {
         current.note_unlisted(finding.unlisted.or_else(|| compat::unlisted(&finding)).unwrap_or(0));
         Some(Finding { since: finding.since, nodes: finding.nodes, ..current })
     }));
+}
+
+fn no_worker(kind: &str, DurableNode { node, runs, shards, .. }: &DurableNode) -> Option<Finding> {
+    (!runs && *shards > 0).then(|| {
+        let title = format!("Shards of the durable actors {kind} have no holder.");
+        Finding::critical("no_holder", VIEW, title)
+            .about(kind, &[node])
+            .cause("The worker of the kind was stopped on a node, or does not start.")
+            .evidence(format!("{node} should hold {}, and has no worker.", count(*shards, "shard")))
+            .consequence("Calls to the keys of these shards fail. Their stored messages and reminders are late, but not lost.")
+            .next(&format!("See the state of the worker: `umbel tree {}`", quoted(&format!("durable/{kind}"))))
+            .next("Start it with `umbel restart`, or restart its node.")
+    })
 }
 
 fn went_back(kind: &str, DurableNode { node, lost_commits, .. }: &DurableNode) -> Option<Finding> {

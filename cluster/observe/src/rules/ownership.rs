@@ -25,15 +25,29 @@ pub(crate) fn second_quorum(node: &str, reading: &OwnershipReading) -> Option<Fi
     Some(finding.next(advice))
 }
 
-/// Makes one finding of the reports of all nodes that see a second quorum.
+/// Makes one finding of the reports of all nodes that see a second quorum, or the same shards without a holder.
 pub(crate) fn merge(findings: &mut Vec<Finding>) {
-    let reports: Vec<_> = findings.extract_if(.., |it| it.rule == "second_quorum").collect();
-    findings.extend(reports.into_iter().reduce(|mut first, mut other| {
-        first.since = first.since.min(other.since);
-        first.nodes.append(&mut other.nodes);
-        first.evidence.append(&mut other.evidence);
-        first
-    }));
+    let is_shared =
+        |it: &mut Finding| it.view == VIEW && ["second_quorum", "no_holder"].contains(&&*it.rule);
+    for mut report in Vec::from_iter(findings.extract_if(.., is_shared)) {
+        match findings.iter_mut().find(|it| it.view == VIEW && it.is_same(&report)) {
+            Some(first) => {
+                first.since = first.since.min(report.since);
+                first.nodes.append(&mut report.nodes);
+                first.evidence.append(&mut report.evidence);
+            }
+            None => findings.push(report),
+        }
+    }
+}
+
+pub(crate) fn no_holder(node: &str, name: &str, shards: u64, for_ms: u64) -> Finding {
+    Finding::critical("no_holder", VIEW, format!("Shards of {name} have no holder."))
+        .about(name, &[node])
+        .cause("No node is able to take them, their start fails or hangs, or the lease of an ended process still runs.")
+        .evidence(format!("{node} has seen {} without a holder for up to {}.", count(shards, "shard"), span(for_ms)))
+        .consequence("Messages to the keys of these shards wait, and fail at their deadlines.")
+        .next(&format!("See the state of each shard, and its reason: `umbel owned {}`", quoted(name)))
 }
 
 pub(crate) fn no_lease(node: &str, leader: &str, for_ms: u64) -> Finding {

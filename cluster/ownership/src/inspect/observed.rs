@@ -1,5 +1,6 @@
 //! The readings that the node's observer turns into tables, findings and metrics.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -8,6 +9,7 @@ use umbel_observe::__private::{
     JournalReading, ObservedOwnership, OwnershipReading, RivalReading, Steering,
 };
 use umbel_observe::schema::{Entities, HotKey, TableFormat, Voter};
+use umbel_protocol::NodeId;
 
 use super::Owned;
 use crate::format;
@@ -33,6 +35,8 @@ impl ObservedOwnership for Owned {
         format.lacking = format::lacking(shared, FORMAT_MAX);
         format.is_new = own.is_new;
 
+        let unheld = types.iter().flat_map(|(name, _)| self.unheld(name)).collect();
+
         let state = shared.state.lock();
         let (table, session) = (&state.table, state.session());
         let is_own =
@@ -57,6 +61,7 @@ impl ObservedOwnership for Owned {
             is_balancing_paused: table.is_balancing_paused(),
             moves: table.moves().filter(|(_, grant)| is_own(grant)).count() as u64,
             entities: types.into_iter().map(row).collect(),
+            unheld,
         }
     }
 
@@ -86,6 +91,22 @@ impl ObservedOwnership for Owned {
 }
 
 impl Owned {
+    /// Returns the shards of a type that have no grant, have not opened, or belong to a process that was replaced.
+    fn unheld(&self, name: &Name) -> Vec<(String, u16)> {
+        let table = self.shared.state.lock().table.clone();
+        let linked = self.shared.node.linked();
+        // The findings on members explain a holder that is merely absent.
+        let is_replaced = |holder: &NodeId| {
+            linked.iter().any(|it| it.name == holder.name && it.incarnation > holder.incarnation)
+        };
+        let is_held = |key| {
+            table.holder(key).is_some_and(|(node, it)| it.actor.is_some() && !is_replaced(node))
+        };
+        let rows = table.rows().range(shard_keys(name));
+        let unheld = rows.filter(|(key, row)| !row.is_stopping && !is_held(key));
+        unheld.filter_map(|(key, _)| Some((name.to_string(), key.shard?))).collect()
+    }
+
     /// Returns the types of entities that this node offers.
     fn types(&self) -> Vec<(Name, Census)> {
         let offered = self.shared.state.lock().runners.offered.clone();
@@ -107,9 +128,13 @@ impl Owned {
 
 /// Returns the number of a type's shards that a session holds.
 fn shards(table: &Grants, name: &Name, session: Option<SessionId>) -> u64 {
-    let key = |shard| Key { name: name.clone(), shard: Some(shard) };
-    let grants = table.rows().range(key(0)..=key(u16::MAX)).filter_map(|(_, row)| row.grant);
+    let grants = table.rows().range(shard_keys(name)).filter_map(|(_, row)| row.grant);
     grants.filter(|grant| Some(grant.session) == session).count() as u64
+}
+
+fn shard_keys(name: &Name) -> RangeInclusive<Key> {
+    let key = |shard| Key { name: name.clone(), shard: Some(shard) };
+    key(0)..=key(u16::MAX)
 }
 
 fn voter(state: &VoterState) -> Voter {

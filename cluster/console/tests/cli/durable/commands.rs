@@ -354,3 +354,40 @@ fn a_projection_is_current_only_if_a_recent_survey_found_no_old_event() {
         assert!(text.lines().any(|it| it.starts_with("sales") && it.contains(state)), "{text}");
     }
 }
+
+#[test]
+fn the_check_of_the_status_fails_while_a_node_has_shards_and_no_worker() {
+    let (runtime, directory) = (Runtime::new().unwrap(), TempDir::new().unwrap());
+    let (node, _owned, orders) = runtime.block_on(async {
+        let identity = Identity::new("shop".parse().unwrap(), "a".parse().unwrap());
+        let node = Node::builder().transport(MemoryNetwork::new().transport(identity));
+        let observe = Observe::new().allow(Permission::Restart);
+        let observe = observe.socket_in(directory.path().join("run"));
+        let node = node.listen("a").observe(observe).start().await.unwrap();
+        let disk = Arc::new(DirStorage::open(directory.path().join("a")).await.unwrap());
+        let owned = Ownership::builder(&node).voters(["a"]).storage(disk).start_within(DEADLINE);
+        let owned = owned.lease(Duration::from_secs(60)).start().await.unwrap();
+        let durables = Durables::start(&owned, Database::default()).await.unwrap();
+        (node, owned, durables.run::<Order>().await.unwrap().within(DEADLINE))
+    });
+    let trees = node.system().trees(usize::MAX).0;
+    let cluster =
+        Cluster { orders, nodes: vec![node], database: Database::default(), runtime, directory };
+    let open_all = || {
+        for key in 0..100 {
+            let order = cluster.orders.get(key.to_string());
+            cluster.runtime.block_on(order.open().into_future()).unwrap();
+        }
+    };
+    open_all();
+    cluster.until("status --check", &["0: "]);
+
+    let tree = trees.iter().find(|it| it.name() == "durable/order").unwrap();
+    cluster.runtime.block_on(tree.terminate_child("durable/order/worker")).unwrap();
+    cluster.until("status --check", &["3: ", "Shards of the durable actors order have no holder."]);
+
+    let worker = "durable/order/durable/order/worker";
+    cluster.until(&format!("restart {worker} --yes {worker}"), &["was restarted"]);
+    open_all();
+    cluster.until("status --check", &["0: "]);
+}
