@@ -49,9 +49,12 @@ impl Machine {
         self.host.oracle::<Steps>().lock().0.insert(step.to_owned());
     }
 
+    pub(crate) fn has_reached(&self, step: &str) -> bool {
+        self.host.oracle::<Steps>().lock().0.contains(step)
+    }
+
     pub(crate) async fn wait_for(&self, step: &str) {
-        let steps = self.host.oracle::<Steps>();
-        let is_reached = holds_within(MINUTE, || steps.lock().0.contains(step)).await;
+        let is_reached = holds_within(MINUTE, || self.has_reached(step)).await;
         assert!(is_reached, "no machine has reached the step {step:?}");
     }
 
@@ -67,6 +70,15 @@ impl Machine {
 /// Runs a script on each of `count` machines. It must shut its application down.
 #[track_caller]
 pub(crate) fn on_machines<F>(count: usize, script: fn(Machine) -> F)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    on_machines_for(count, 2 * MINUTE, script);
+}
+
+/// Does the same for scripts that may take up to `time`.
+#[track_caller]
+pub(crate) fn on_machines_for<F>(count: usize, time: Duration, script: fn(Machine) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -87,7 +99,7 @@ where
             let has_failed = it.oracle::<Steps>().lock().0.contains(FAILED);
             if has_failed { Err("a script has panicked".into()) } else { Ok(()) }
         });
-        world.lasts(Duration::from_secs(1)).settles_within(2 * MINUTE)
+        world.lasts(Duration::from_secs(1)).settles_within(time)
     };
     match size(1, 3) {
         // `check` would run this seed three times, to compare the runs.

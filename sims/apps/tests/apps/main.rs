@@ -9,3 +9,4 @@ mod machine;
 #[expect(dead_code, reason = "the README's program has a `main`")]
 mod readme;
 mod registered;
+mod restarts;
