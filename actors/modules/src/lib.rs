@@ -158,7 +158,6 @@ pub mod __private {
     pub use crate::options::SHUTDOWN_DELAY;
     pub use crate::part::{Part, Rank};
     pub use crate::registration::{healthy_within, tolerated_child};
-    pub use crate::runtime::failure_advice;
 }
 
 /// Former documentation. It has no items.

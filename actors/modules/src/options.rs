@@ -39,6 +39,8 @@ pub struct RuntimeOptions {
     /// Delay before a failed module is started again. Default: exponential, from 200 ms to 5 s.
     /// Something that the module depends on may be unavailable for a while; with the defaults, the
     /// runtime tolerates that for about 30 s.
+    ///
+    /// A failed [task](crate::Registration::task) has the same delays. If the longest is below 100 ms, it waits for 100 ms.
     pub module_backoff: Backoff,
 }
 

@@ -48,8 +48,6 @@ pub(crate) type Handler =
 pub(crate) struct TaskSpec {
     pub(crate) name: String,
     pub(crate) work: Work,
-    /// The back-off of a task that is restarted without a limit.
-    pub(crate) retries: Option<Backoff>,
 }
 
 /// The body of a background task.
@@ -134,12 +132,16 @@ impl Registration {
         self
     }
 
-    /// Adds a background task, which begins when this instance serves. After an error or a panic, it is
-    /// restarted like any child of the module. If it keeps failing, the module fails, and in the end the
-    /// runtime. Use [`retrying_task`](Self::retrying_task) if the module can work without the task.
+    /// Adds a background task, which begins when this instance serves. After each error or panic it is
+    /// restarted, without a limit. Its failures restart nothing else, and the module stays healthy. A task that
+    /// returns `Ok` is not restarted.
     ///
-    /// The task should return at [`ModuleContext::retiring`]. A reload, an unload and a shutdown wait for it
-    /// as they do for a request, and then cut it off.
+    /// The delays between its attempts are those of [`RuntimeOptions::module_backoff`](crate::RuntimeOptions::module_backoff).
+    /// `umbel status` shows the number of its failures and the last error, until an attempt has returned `Ok`
+    /// or has run for a minute.
+    ///
+    /// The task should return at [`ModuleContext::retiring`]. A reload, an unload and a shutdown wait for a
+    /// running attempt as they do for a request, and then cut it off.
     pub fn task<F>(
         &mut self,
         name: &str,
@@ -148,27 +150,7 @@ impl Registration {
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        self.add_task(name, None, Arc::new(move |context| Box::pin(run(context))))
-    }
-
-    /// Adds a background task that is restarted after each error or panic, without a limit. Its failures
-    /// restart nothing else, and the module stays healthy. In all other respects it is a [`task`](Self::task).
-    ///
-    /// `backoff` sets the delays between its attempts. If its longest delay is below 100 ms, each delay is 100 ms.
-    /// A reload, an unload and a shutdown do not wait for a delay. A task that returns `Ok` is not restarted.
-    ///
-    /// `umbel status` shows the number of its failures and the last error, until an attempt has returned `Ok`
-    /// or has run for a minute.
-    pub fn retrying_task<F>(
-        &mut self,
-        name: &str,
-        backoff: Backoff,
-        run: impl Fn(ModuleContext) -> F + Send + Sync + 'static,
-    ) -> &mut Self
-    where
-        F: Future<Output = Result<(), Failure>> + Send + 'static,
-    {
-        self.add_task(name, Some(backoff), Arc::new(move |context| Box::pin(run(context))))
+        self.add_task(name, Arc::new(move |context| Box::pin(run(context))))
     }
 
     /// Takes the children, and exempts the tolerated ones from the default restart limit.
@@ -185,11 +167,11 @@ impl Registration {
         children
     }
 
-    fn add_task(&mut self, name: &str, retries: Option<Backoff>, work: Work) -> &mut Self {
+    fn add_task(&mut self, name: &str, work: Work) -> &mut Self {
         if self.tasks.iter().any(|other| other.name == name) {
             self.refuse(format!("it registers task '{name}' twice"));
         }
-        self.tasks.push(TaskSpec { name: name.to_owned(), work, retries });
+        self.tasks.push(TaskSpec { name: name.to_owned(), work });
         self
     }
 

@@ -379,12 +379,6 @@ impl Runtime {
     }
 }
 
-/// Returns advice on a task that was failing when the runtime [failed](Ended::Failed).
-#[must_use]
-pub fn failure_advice(runtime: &Runtime) -> Option<&str> {
-    runtime.shared.advice.get().map(String::as_str)
-}
-
 impl fmt::Debug for Runtime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Runtime")

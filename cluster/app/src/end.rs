@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 
 use umbel_actors::__private::simulation::is_simulated;
 use umbel_actors::__private::task;
-use umbel_modules::__private::failure_advice;
 use umbel_modules::Ended;
 
 use crate::app::App;
@@ -48,9 +47,8 @@ pub(crate) async fn watch(app: App, running: Running, closing: Arc<Closing>) {
             .then_some("the system has stopped without a signal or `App::shutdown`; see the log")
     };
     if let Some(why) = failure {
-        let advice = failure_advice(app.runtime()).map(|it| format!("; {it}")).unwrap_or_default();
         let losses = outcome.err().map(|it| format!("; {it}")).unwrap_or_default();
-        outcome = Err(AppError::Failed(format!("{why}{advice}{losses}")));
+        outcome = Err(AppError::Failed(format!("{why}{losses}")));
     }
     // The handlers have replaced the signals' default action, so a `main` with a loop of its own would go on for ever.
     let has_process = inner.settings.place == Place::Process && !is_simulated();

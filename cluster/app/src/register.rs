@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use umbel_actors::Backoff;
 #[cfg(feature = "ownership")]
 use umbel_actors::{Address, RemoteMessage, simple::Actor};
 #[cfg(feature = "agents")]
@@ -396,10 +395,25 @@ impl AppBuilder {
         self.with(host, |module, host| module.service(host))
     }
 
-    /// Adds a supervised background task, as [`Registration::task`] does.
+    /// Adds a background task that is restarted after each error or panic, as [`Registration::task`] does.
+    /// The routes keep answering while it fails, and the node stays ready.
     ///
-    /// If it keeps failing, the routes answer 503, and the application ends. Use
-    /// [`retrying_task`](Self::retrying_task) if the application can work without the task.
+    /// [`App::of`](crate::App::of) returns the application of the task, and [`ModuleContext::config`] its settings.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use umbel::{App, tokio};
+    ///
+    /// # async fn fetch_rates() -> std::io::Result<()> { Ok(()) }
+    /// let shop = App::builder("shop").task("rates", |context| async move {
+    ///     while !context.is_retiring() {
+    ///         fetch_rates().await?;
+    ///         let _ = tokio::time::timeout(Duration::from_secs(3600), context.retiring()).await;
+    ///     }
+    ///     Ok(())
+    /// });
+    /// # drop(shop);
+    /// ```
     pub fn task<F>(
         self,
         name: &str,
@@ -410,41 +424,6 @@ impl AppBuilder {
     {
         let name = name.to_owned();
         self.with(Arc::new(run), move |module, run| module.task(&name, move |context| run(context)))
-    }
-
-    /// Adds a background task that is restarted after each error or panic, as [`Registration::retrying_task`] does.
-    /// The routes keep answering while it fails, and the node stays ready.
-    ///
-    /// [`App::of`](crate::App::of) returns the application of the task, and [`ModuleContext::config`] its settings.
-    ///
-    /// ```
-    /// use std::time::Duration;
-    /// use umbel::{App, Backoff, tokio};
-    ///
-    /// # async fn fetch_rates() -> std::io::Result<()> { Ok(()) }
-    /// let backoff = Backoff::exponential(Duration::from_secs(1), Duration::from_secs(60));
-    /// let shop = App::builder("shop").retrying_task("rates", backoff, |context| async move {
-    ///     while !context.is_retiring() {
-    ///         fetch_rates().await?;
-    ///         let _ = tokio::time::timeout(Duration::from_secs(3600), context.retiring()).await;
-    ///     }
-    ///     Ok(())
-    /// });
-    /// # drop(shop);
-    /// ```
-    pub fn retrying_task<F>(
-        self,
-        name: &str,
-        backoff: Backoff,
-        run: impl Fn(ModuleContext) -> F + Send + Sync + 'static,
-    ) -> Self
-    where
-        F: Future<Output = Result<(), Failure>> + Send + 'static,
-    {
-        let name = name.to_owned();
-        self.with(Arc::new(run), move |module, run| {
-            module.retrying_task(&name, backoff, move |context| run(context))
-        })
     }
 
     /// Handles the events of a topic on each replica, as [`Registration::on_event`] does.

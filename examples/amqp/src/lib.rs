@@ -6,7 +6,6 @@ use lapin::options::QueueDeclareOptions;
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties};
 use serde::{Deserialize, Serialize};
-use umbel::Backoff;
 use umbel::app::StoredEvent;
 use umbel::modules::{Failure, Secret};
 use umbel::tokio::time::timeout;
@@ -39,11 +38,6 @@ impl StoredEvent for Sold {
 pub struct Settings {
     /// The broker's URL, such as `amqp://USER:PASSWORD@HOST:5672`.
     pub broker: Secret,
-}
-
-/// Returns the delays between attempts to connect.
-pub fn reconnects() -> Backoff {
-    Backoff::exponential(Duration::from_millis(200), Duration::from_secs(5))
 }
 
 /// Connects, and declares both queues. The connection closes when the last clone of the channel is dropped.

@@ -1,8 +1,8 @@
 //! The state that all handles of a runtime share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -42,8 +42,6 @@ pub(super) struct Shared {
     pub(super) stopping: watch::Sender<Option<Deadline>>,
     /// The way in which the runtime stopped, once it has.
     pub(super) ended: watch::Sender<Option<Ended>>,
-    /// The advice for the programmer, if a task was failing when the runtime failed.
-    pub(super) advice: OnceLock<String>,
     /// True if the runtime created the system, and stops it at the end.
     pub(super) owns_system: bool,
     /// True if the runtime opened the database, and closes it at the end.

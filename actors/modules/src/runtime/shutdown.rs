@@ -10,7 +10,6 @@ use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 use umbel_actors::__private::task;
 
 use super::shared::Shared;
-use super::task::Task;
 use crate::phase::Phase;
 use crate::view::Ended;
 
@@ -269,11 +268,8 @@ impl Shared {
         self.supervisor.ended().await;
         // A shutdown that has begun records the end itself, unless it is cut off.
         if self.stopping.borrow().is_none() {
-            let instances = self.table.instances();
-            let advice = instances.iter().flat_map(|it| &it.tasks).find_map(Task::advice);
-            let advice = advice.map(|it| self.advice.get_or_init(|| it).as_str());
             self.record_end(Ended::Failed);
-            tracing::error!(target: "umbel::module", runtime = %self.name, advice, "the runtime has stopped: its modules failed too often, or its supervisor was stopped");
+            tracing::error!(target: "umbel::module", runtime = %self.name, "the runtime has stopped: its modules failed too often, or its supervisor was stopped");
             // Running changes of the modules notice that the runtime has stopped.
             self.begin_shutdown(Deadline::after(Duration::ZERO));
         }

@@ -90,7 +90,6 @@ impl Runtime {
                 is_started: AtomicBool::new(false),
                 stopping: watch::Sender::new(None),
                 ended: watch::Sender::new(None),
-                advice: OnceLock::new(),
                 owns_system,
                 #[cfg(feature = "database")]
                 owns_database: parts.database.open.is_none(),

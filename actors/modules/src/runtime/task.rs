@@ -43,35 +43,21 @@ impl Task {
     }
 
     pub(super) fn child(self) -> ChildSpec<()> {
-        let (context, retries) = (self.context.clone(), self.spec.retries);
+        let context = self.context.clone();
         let name = context.actor_name(&format!("task/{}", self.name()));
         let supervisor_name = context.actor_name(&format!("retries/{}", self.name()));
         let child = context.system().child(name, move || (self.clone(), ())).with_handle(());
-        let Some(backoff) = retries else { return child.backoff(context.options().module_backoff) };
-        restarted_alone(supervisor_name, child, backoff, &context)
+        restarted_alone(supervisor_name, child, context.options().module_backoff, &context)
     }
 
-    /// Returns the failures for operators, if the task retries. The restart limits reveal those of other tasks.
+    /// Returns the failures for operators, if the task is failing.
     pub(super) fn failing(&self) -> Option<FailingTask> {
         let (failures, last) = self.failures.lock().clone()?;
-        self.spec.retries.is_some().then(|| FailingTask {
+        Some(FailingTask {
             module: self.context.name().to_owned(),
             name: self.name().to_owned(),
             failures,
             last_error: last.to_string(),
-        })
-    }
-
-    /// Returns advice for the programmer, if the task is failing and uses up the restarts of its module.
-    pub(super) fn advice(&self) -> Option<String> {
-        let (_, last) = self.failures.lock().clone()?;
-        self.spec.retries.is_none().then(|| {
-            format!(
-                "task '{}' of module '{}' has failed: {last}; to keep the module running while it fails, add it with \
-                 `retrying_task`",
-                self.name(),
-                self.context.name()
-            )
         })
     }
 
@@ -83,13 +69,9 @@ impl Task {
         }
         match self.attempt().await {
             // The next instance or process makes the next attempt.
-            Err(why) if self.context.is_retiring() && self.spec.retries.is_some() => {
+            Err(why) if self.context.is_retiring() => {
                 let (module, task) = (self.context.name(), self.name());
                 tracing::warn!(target: "umbel::module", module, task, %why, "the last attempt of a task has failed");
-                Ok(())
-            }
-            Err(why) if self.context.is_retiring() => {
-                self.context.record_loss(format_args!("task '{}' failed: {why}", self.name()));
                 Ok(())
             }
             result => result,

@@ -14,6 +14,7 @@ use umbel_modules::{
     RuntimeOptions,
 };
 use umbel_testkit::modules::Log;
+use umbel_testkit::modules::fragile::fail_at;
 
 const LONG: Duration = Duration::from_secs(300);
 
@@ -78,13 +79,7 @@ impl Module for Failing {
             axum::Router::new().route(&format!("/{}", self.name), axum::routing::get("up")),
         );
         let fail = self.fail.clone();
-        module.intensity(0, LONG).task("poll", move |_| {
-            let failed = fail.clone().notified_owned();
-            async {
-                failed.await;
-                Err(Failure::new("the server is away"))
-            }
-        });
+        fail_at(module.intensity(0, LONG), move || fail.clone().notified_owned());
         Ok(())
     }
 

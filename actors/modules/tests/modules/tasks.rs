@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use umbel_actors::{Backoff, Strategy};
-use umbel_modules::{Failure, Module, ModuleContext, Registration, Runtime};
+use umbel_modules::{Failure, Module, ModuleContext, Registration, Runtime, RuntimeOptions};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -14,7 +14,6 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// A module whose task fails and panics in turn, until it has made `failures` attempts.
 #[derive(Clone)]
 struct Rates {
-    backoff: Backoff,
     failures: u32,
     attempts: Arc<AtomicU32>,
     startups: Arc<AtomicU32>,
@@ -28,7 +27,7 @@ impl Module for Rates {
     fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
         let rates = self.clone();
         module.strategy(Strategy::OneForAll).intensity(0, HOUR);
-        module.retrying_task("fetch", self.backoff, move |_| rates.clone().fetch());
+        module.task("fetch", move |_| rates.clone().fetch());
         Ok(())
     }
 
@@ -40,9 +39,11 @@ impl Module for Rates {
 
 impl Rates {
     async fn start(backoff: Backoff, failures: u32) -> (Self, Runtime) {
-        let rates = Self { backoff, failures, attempts: Arc::default(), startups: Arc::default() };
+        let rates = Self { failures, attempts: Arc::default(), startups: Arc::default() };
         let module = rates.clone();
-        (rates, Runtime::builder("shop").module(move || module.clone()).start().await.unwrap())
+        let options = RuntimeOptions { module_backoff: backoff, ..RuntimeOptions::default() };
+        let runtime = Runtime::builder("shop").options(options).module(move || module.clone());
+        (rates, runtime.start().await.unwrap())
     }
 
     async fn fetch(self) -> Result<(), Failure> {
@@ -59,7 +60,7 @@ impl Rates {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_errors_and_panics_only_the_retrying_task_restarts_until_it_returns_ok() {
+async fn after_errors_and_panics_only_the_task_restarts_until_it_returns_ok() {
     let (rates, runtime) = Rates::start(Backoff::constant(SECOND), 40).await;
     sleep(20 * SECOND + SECOND / 2).await;
     assert_eq!(rates.attempts(), 21);
@@ -71,7 +72,7 @@ async fn after_errors_and_panics_only_the_retrying_task_restarts_until_it_return
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retrying_task_without_a_back_off_does_not_spin() {
+async fn a_task_without_a_back_off_does_not_spin() {
     let (rates, runtime) = Rates::start(Backoff::none(), u32::MAX).await;
     sleep(SECOND).await;
     assert!((9..=11).contains(&rates.attempts()), "{}", rates.attempts());
@@ -95,4 +96,45 @@ async fn during_a_back_off_a_reload_and_a_shutdown_are_prompt_and_clean() {
     let report = runtime.system().shutdown(HOUR).await;
     assert!(report.is_clean(), "{report}");
     assert!(began.elapsed() < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_that_fail_in_each_stage_of_a_shutdown_leave_it_clean() {
+    /// A module that stops before `rates`, and takes its time.
+    struct Slow;
+
+    impl Module for Slow {
+        fn name(&self) -> &str {
+            "slow"
+        }
+
+        fn requires(&self) -> &[&str] {
+            &["rates"]
+        }
+
+        fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
+            module.task("error", |context| async move {
+                context.retiring().await;
+                sleep(3 * SECOND).await;
+                Err(Failure::new("the partner has timed out"))
+            });
+            module.task("panic", |context| async move {
+                context.retiring().await;
+                panic!("the partner has hung up")
+            });
+            Ok(())
+        }
+
+        async fn on_shutdown(&self, _: &ModuleContext) -> Result<(), Failure> {
+            sleep(3 * SECOND).await;
+            Ok(())
+        }
+    }
+
+    let (_, runtime) = Rates::start(Backoff::none(), u32::MAX).await;
+    runtime.load(|| Slow).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(runtime.health().await.iter().filter(|it| it.why.is_none()).count(), 2);
+    let report = runtime.system().shutdown(HOUR).await;
+    assert!(report.is_clean(), "{report}");
 }

@@ -14,6 +14,7 @@ use umbel::App;
 use umbel::database::{Database, sqlx};
 use umbel::http::axum::{Router, routing::get};
 use umbel::modules::{Failure, Module, ModuleContext, RuntimeOptions};
+use umbel_testkit::modules::fragile::fail_at;
 use umbel_testkit::receiver::Receiver;
 
 use crate::deployments::certified;
@@ -78,19 +79,15 @@ async fn be_the_child() {
             options.intensity.restarts = 0;
             options.module_intensity.restarts = 0;
             let (started, has_started) = tokio::sync::watch::channel(false);
-            let failing = move |_| {
-                let mut has_started = has_started.clone();
-                async move {
-                    has_started.wait_for(|it| *it).await?;
-                    Err(Failure::new("broken"))
-                }
-            };
-            let app = app
-                .with_runtime(|it| it.options(options))
-                .task("failing", failing)
-                .start()
-                .await
-                .unwrap();
+            let app = app.with_runtime(|it| it.options(options)).register(move |module| {
+                let has_started = has_started.clone();
+                fail_at(module, move || {
+                    let mut has_started = has_started.clone();
+                    async move { _ = has_started.wait_for(|it| *it).await }
+                });
+                Ok(())
+            });
+            let app = app.start().await.unwrap();
             started.send_replace(true);
             app.run().await
         }

@@ -18,6 +18,7 @@ fn without_restarts() -> RuntimeOptions {
         shutdown: PATIENCE,
         health: PATIENCE,
         drain: PATIENCE,
+        module_backoff: Backoff::constant(Duration::from_millis(100)),
         ..RuntimeOptions::default()
     };
     options.intensity.restarts = 0;
@@ -32,12 +33,11 @@ async fn status(app: &App, path: &str) -> u16 {
 }
 
 #[tokio::test]
-async fn while_a_retrying_task_fails_the_routes_answer_and_the_node_is_ready() {
+async fn while_a_task_fails_the_routes_answer_and_the_node_is_ready() {
     let folder = tempfile::tempdir().unwrap();
     let (counter, mut attempts) = watch::channel(0_u32);
     let app = fixture::app("shop", folder.path(), "").routes(Router::new().route("/", get("open")));
-    let backoff = Backoff::constant(Duration::from_millis(100));
-    let app = app.retrying_task("rates", backoff, move |_| {
+    let app = app.task("rates", move |_| {
         counter.send_modify(|it| *it += 1);
         async { Err(Failure::new("connection refused")) }
     });
@@ -50,30 +50,11 @@ async fn while_a_retrying_task_fails_the_routes_answer_and_the_node_is_ready() {
 }
 
 #[tokio::test]
-async fn when_a_plain_task_ends_the_application_the_error_names_it_and_retrying_task() {
-    let folder = tempfile::tempdir().unwrap();
-    let (started, has_started) = watch::channel(false);
-    let app = fixture::app("shop", folder.path(), "").task("rates", move |_| {
-        let mut has_started = has_started.clone();
-        async move {
-            has_started.wait_for(|it| *it).await?;
-            Err(Failure::new("connection refused"))
-        }
-    });
-    let app = app.with_runtime(|it| it.options(without_restarts())).start().await.unwrap();
-    started.send_replace(true);
-    let why = timeout(PATIENCE, app.run()).await.unwrap().unwrap_err().to_string();
-    assert!(why.contains("task 'rates' of module 'shop' has failed: connection refused"), "{why}");
-    assert!(why.contains("`retrying_task`"), "{why}");
-}
-
-#[tokio::test]
-async fn an_attempt_of_a_retrying_task_that_fails_during_the_shutdown_is_no_loss() {
+async fn an_attempt_of_a_task_that_fails_during_the_shutdown_is_no_loss() {
     let (folder, has_begun) = (tempfile::tempdir().unwrap(), Arc::new(Notify::new()));
     let begins = has_begun.clone();
-    let app = fixture::app("site", folder.path(), "app.mode = 'production'").retrying_task(
+    let app = fixture::app("site", folder.path(), "app.mode = 'production'").task(
         "rates",
-        Backoff::none(),
         move |context| {
             begins.notify_one();
             async move {

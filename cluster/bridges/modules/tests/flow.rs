@@ -17,6 +17,7 @@ use umbel_modules::{
     Event, EventError, EventOptions, Failure, Module, ModuleContext, Occurrence, PUBLISH_WITHIN,
     Payload, Registration, Runtime, WhenFull,
 };
+use umbel_testkit::modules::fragile::fail_at;
 use umbel_testkit::modules::{Ask, Log, TestModule};
 
 const SOON: Duration = Duration::from_secs(600);
@@ -336,10 +337,7 @@ impl Module for Down {
     }
 
     fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
-        module.task("failing", |_| async {
-            sleep(MOMENT).await;
-            Err(Failure::new("no"))
-        });
+        fail_at(module, || sleep(MOMENT));
         Handling::slow::<0>().on_register(module)
     }
 

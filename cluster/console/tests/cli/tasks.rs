@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::sleep;
-use umbel::modules::{Failure, Module, Registration, Runtime};
+use umbel::modules::{Failure, Module, Registration, Runtime, RuntimeOptions};
 use umbel::{Backoff, System};
 use umbel_cluster::{MemoryNetwork, Node, Observe};
 use umbel_observe::schema::{Answer, Finding, Request, Severity};
@@ -26,7 +26,7 @@ impl Module for Partner {
     fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
         for name in ["rates", "stock"] {
             let is_up = self.0.clone();
-            module.retrying_task(name, Backoff::constant(100 * SECOND), move |context| {
+            module.task(name, move |context| {
                 let is_up = is_up.load(Ordering::SeqCst);
                 async move {
                     if !is_up {
@@ -56,6 +56,8 @@ async fn each_failing_task_is_in_the_status_until_it_has_run_for_a_minute() {
     let partner = Partner::default();
     let module = partner.clone();
     let runtime = Runtime::builder("shop").system(node.system()).module(move || module.clone());
+    let module_backoff = Backoff::constant(100 * SECOND);
+    let runtime = runtime.options(RuntimeOptions { module_backoff, ..RuntimeOptions::default() });
     let _runtime = runtime.start().await.unwrap();
 
     let mut findings = findings_after(&node, 250).await;

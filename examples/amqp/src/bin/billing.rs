@@ -43,7 +43,7 @@ async fn main() -> Result<(), AppError> {
 
 fn register(module: &mut Registration) -> Result<(), Failure> {
     let Settings { broker } = module.config()?;
-    module.retrying_task("broker", amqp::reconnects(), move |it| receive(broker.clone(), it));
+    module.task("broker", move |it| receive(broker.clone(), it));
     Ok(())
 }
 

@@ -65,7 +65,7 @@ fn register(module: &mut Registration) -> Result<(), Failure> {
     let current = Current::new(None);
     let shared = current.clone();
     let Settings { broker } = module.config()?;
-    module.retrying_task("broker", amqp::reconnects(), move |context| {
+    module.task("broker", move |context| {
         let broker = broker.clone();
         let current = shared.clone();
         async move { stay_connected(broker.expose(), &current, &context).await }

@@ -14,6 +14,7 @@ use umbel::durable::Turn;
 use umbel::modules::{Dependents, Failure, Module, ModuleContext, Registration};
 use umbel_testkit::agents::MINUTE;
 use umbel_testkit::holds_within;
+use umbel_testkit::modules::fragile::fail_at;
 
 use crate::machine::{Machine, on_machines, stop};
 
@@ -62,16 +63,11 @@ impl Module for Billing {
 
     fn on_register(&self, module: &mut Registration) -> Result<(), Failure> {
         let is_down = self.is_down.clone();
-        module.on_stored_event(|_: Placed, _| async { Ok(()) }).task("line", move |context| {
+        fail_at(module, move || {
             let mut is_down = is_down.subscribe();
-            async move {
-                tokio::select! {
-                    biased;
-                    () = context.retiring() => Ok(()),
-                    _ = is_down.wait_for(|it| *it) => Err(Failure::new("the line is down")),
-                }
-            }
+            async move { _ = is_down.wait_for(|it| *it).await }
         });
+        module.on_stored_event(|_: Placed, _| async { Ok(()) });
         module.durable::<Subscription>().resource(self.clone());
         Ok(())
     }

@@ -1,9 +1,11 @@
 //! Test modules that fail on request.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tokio::task::JoinSet;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, Myself, System};
 use umbel_modules::{Failure, Module, ModuleContext, Registration};
 use umbel_services::ServiceHost;
@@ -40,6 +42,45 @@ impl Actor for FailingActor {
     ) -> Result<(), ActorProcessingErr> {
         Err("it failed on request".into())
     }
+}
+
+/// An actor that fails when the future of its incarnation completes.
+struct Fuse;
+
+impl Actor for Fuse {
+    type Msg = Fail;
+    type State = JoinSet<()>;
+    type Arguments = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Fail>,
+        signal: Self::Arguments,
+    ) -> Result<JoinSet<()>, ActorProcessingErr> {
+        let (address, mut waiting) = (myself.address(), JoinSet::new());
+        waiting.spawn(async move {
+            signal.await;
+            let _ = address.tell(Fail).await;
+        });
+        Ok(waiting)
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<Fail>,
+        Fail: Fail,
+        _: &mut JoinSet<()>,
+    ) -> Result<(), ActorProcessingErr> {
+        Err("it failed on request".into())
+    }
+}
+
+/// Adds an actor that fails each time a `signal` completes, and so uses up the module's restarts.
+pub fn fail_at<F>(module: &mut Registration, signal: impl Fn() -> F + Send + Sync + 'static)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    module.actor::<Fuse>("fuse", move || (Fuse, Box::pin(signal())));
 }
 
 /// A module with a service and a [`FailingActor`]. It tolerates one restart of that actor.
