@@ -7,6 +7,7 @@ mod incarnation;
 mod job;
 mod options;
 mod queue;
+mod runner;
 mod shared;
 mod stall_detector;
 mod wait_estimate;
@@ -24,9 +25,10 @@ use umbel_actors::{
     Address, ChildOptions, ChildSpec, Shutdown, Strategy, Supervisor, SupervisorRef, System,
 };
 
-use self::actor::{HealthCheck, ServiceActor};
+use self::actor::ServiceActor;
 pub(crate) use self::batch::Batch;
 pub use self::options::HostOptions;
+use self::runner::{HealthCheck, Recipe};
 use self::shared::Shared;
 use crate::callers::Execution;
 use crate::chain::Chain;
@@ -157,7 +159,7 @@ impl<S: Service> ServiceHost<S> {
     /// Adds a health check to [`Service::health`], for example for a service that `#[umbel::actor(service)]` implements.
     ///
     /// An instance that fails it gets no requests while another one is healthy, and is restarted after
-    /// [`HostOptions::health_failures`] failures in a row. A second call replaces the check.
+    /// [`HostOptions::health_failures`] failures in a row. No restart limit counts that. A second call replaces the check.
     ///
     /// ```
     /// use umbel::services::ServiceHost;
@@ -208,22 +210,19 @@ impl<S: Service> ServiceHost<S> {
     }
 
     /// Creates a child specification named `service/{name}/{instance}`, for a supervisor of your
-    /// own. That supervisor's restart intensity then limits the restarts.
+    /// own. That supervisor restarts the service's actor if it is killed.
     pub fn child(self, system: &System) -> ServiceChild {
         let options = self.options.sane();
         let shutdown = Shutdown::Timeout(options.drain);
         let shared = Arc::new(Shared::new(self.name.clone(), options, &**system.clock()));
-        let (make, health, methods) =
-            (self.make, self.health, Arc::new(Methods::<S>::of_service()));
+        let methods = Arc::new(Methods::<S>::of_service());
+        let recipe = Arc::new(Recipe { make: self.make, methods, health: self.health });
         let (actor_shared, child) = (shared.clone(), ChildOptions::default());
         let child = ChildOptions { throughput: Some(THROUGHPUT), ..child };
         let spec = system.child_with(
             format!("service/{}/{}", self.name, self.instance),
             child,
-            move || {
-                let (make, methods, shared) = (make.clone(), methods.clone(), actor_shared.clone());
-                (ServiceActor { make, methods, shared, health: health.clone() }, ())
-            },
+            move || (ServiceActor { recipe: recipe.clone(), shared: actor_shared.clone() }, ()),
         );
         // The shutdown of a system extends only a time that is not set.
         let spec = if shutdown == Shutdown::DEFAULT { spec } else { spec.shutdown(shutdown) };
@@ -232,7 +231,7 @@ impl<S: Service> ServiceHost<S> {
     }
 
     /// Starts the service under its own supervisor, which has the service's name. The supervisor
-    /// restarts the service after a failure, at most [`HostOptions::max_restarts`] times.
+    /// restarts the service's actor if it is killed, at most [`HostOptions::max_restarts`] times.
     ///
     /// # Errors
     /// Returns a [`StartError`] if the service fails to start, if an instance of this name already

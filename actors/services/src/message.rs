@@ -21,8 +21,6 @@ pub enum ServiceMessage {
     Call(Box<Request>),
     /// Asks for the service's figures.
     Figures(Reply<Figures>),
-    /// Ends the actor if its own health checks have found the service unhealthy.
-    Look,
 }
 
 /// The method that asks for a remembered outcome. An older host answers that it has no such method.

@@ -63,8 +63,9 @@ pub trait Service: Send + Sync + Sized + 'static {
     /// Registers the methods of the service.
     fn methods(methods: Methods<Self>) -> Methods<Self>;
 
-    /// Called once, before the first request. If it fails, the service's supervisor starts the
-    /// service again.
+    /// Called once, before the first request. If the service's first start fails, its host reports the error.
+    /// A restart that fails is tried again without a limit, and the service is unhealthy meanwhile. One that
+    /// takes over a minute is cancelled, and the next one gets twice the time.
     fn on_start(&self) -> impl Future<Output = Result<(), Failure>> + Send {
         async { Ok(()) }
     }

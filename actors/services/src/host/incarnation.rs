@@ -2,7 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::Poll;
 
 use futures_util::FutureExt;
@@ -40,8 +40,6 @@ pub(super) struct Incarnation<S> {
     deduplicator: Mutex<Deduplicator<Reply<Outcome>, Outcome>>,
     wait_estimate: Mutex<WaitEstimate>,
     pub(super) shared: Arc<Shared>,
-    /// The reason why the service is unhealthy, once enough health checks in a row have failed.
-    pub(super) unhealthy_reason: OnceLock<String>,
     /// Dropped last. This notifies [`UnfinishedTasks`] that the incarnation has ended.
     _end: watch::Sender<()>,
 }
@@ -65,7 +63,6 @@ impl<S: Service> Incarnation<S> {
             queue: Queue::new(methods.len(), options.queue, options.queue_bytes, Job::is_abandoned),
             deduplicator: Mutex::new(Deduplicator::new(options.remember, options.remembered)),
             wait_estimate: Mutex::new(WaitEstimate::new(methods.len())),
-            unhealthy_reason: OnceLock::new(),
             service,
             methods,
             shared,

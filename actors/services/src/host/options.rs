@@ -49,11 +49,10 @@ pub struct HostOptions {
     /// Maximum number of stored outcomes, whatever their size; the oldest is removed first.
     /// Default: 10,000.
     pub remembered: usize,
-    /// Maximum number of restarts within [`HostOptions::restart_period`]. After one more failure,
-    /// the service stops for good. Default: 3.
+    /// Maximum number of restarts of the service's actor within [`HostOptions::restart_period`]. If it is
+    /// killed once more, the service stops for good. Failed health checks and starts do not count. Default: 3.
     pub max_restarts: u32,
-    /// Period over which restarts are counted. It must be longer than the health checks take to
-    /// find a service unhealthy `max_restarts` times. Default: 5 minutes.
+    /// Period over which restarts are counted. Default: 5 minutes.
     pub restart_period: Duration,
     /// Interval between calls of [`Service::health`](crate::Service::health), after the first one
     /// at the start. Default: 5 s.

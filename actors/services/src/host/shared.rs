@@ -33,6 +33,8 @@ pub(crate) struct Shared {
     /// Notified when no request is waiting or running any more.
     idle: Notify,
     previous: Mutex<Option<UnfinishedTasks>>,
+    /// Held during a start. An aborted one ends slightly later than its actor.
+    starting: tokio::sync::Mutex<()>,
     answers_to_other_nodes: AtomicU64,
     has_warned_of_damage: AtomicBool,
 }
@@ -50,6 +52,7 @@ impl Shared {
             health_changes: watch::Sender::new(()),
             idle: Notify::new(),
             previous: Mutex::new(None),
+            starting: tokio::sync::Mutex::new(()),
             answers_to_other_nodes: AtomicU64::new(0),
             has_warned_of_damage: AtomicBool::new(false),
         }
@@ -70,9 +73,14 @@ impl Shared {
         }
     }
 
-    /// Takes the handle to the unfinished tasks of the previous incarnation.
-    pub(crate) fn take_previous(&self) -> Option<UnfinishedTasks> {
-        self.previous.lock().take()
+    /// Waits until no earlier value of the service exists. No other start begins until the guard is dropped.
+    pub(crate) async fn until_vacant(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        let guard = self.starting.lock().await;
+        let previous = self.previous.lock().clone();
+        if let Some(previous) = previous {
+            previous.finished().await;
+        }
+        guard
     }
 
     pub(crate) fn set_previous(&self, tasks: UnfinishedTasks) {
@@ -159,6 +167,7 @@ impl Shared {
 }
 
 /// Tasks of an earlier incarnation, which may still run or hold the service's value.
+#[derive(Clone)]
 pub(crate) struct UnfinishedTasks {
     /// Closed when the incarnation is dropped.
     incarnation: watch::Receiver<()>,

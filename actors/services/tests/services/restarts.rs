@@ -1,7 +1,7 @@
 //! Calls while a service stops, fails or restarts.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::*;
@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use umbel_actors::Strategy;
 use umbel_actors::Supervisor;
 use umbel_services::{
-    CallError, Context, Directory, Executed, Failure, Handle, HostOptions, LocalDirectory, Methods,
-    Service, ServiceHost, ServiceManager,
+    CallError, Context, Directory, Executed, Failure, Handle, HostOptions, Hosted, LocalDirectory,
+    Methods, Service, ServiceHost, ServiceManager, StartServiceError,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -212,15 +212,16 @@ async fn an_unhealthy_service_is_restarted_and_serves_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_that_stays_unhealthy_stops_for_good_after_three_restarts() {
+async fn a_service_that_stays_unhealthy_uses_up_no_restart_and_recovers() {
     let services = manager();
-    let (host, book) = desk(HostOptions::default());
+    let (host, book) = desk(HostOptions { max_restarts: 0, ..HostOptions::default() });
     let desk = services.start(host).await.unwrap().unwrap();
-    *book.health.lock() = Err("the till is stuck");
-    desk.supervisor().ended().await;
-    assert_eq!((book.starts(), desk.figures().restarts), (4, 3));
-    let stopped = services.service("desk").call(Echo("?".into())).await.unwrap_err();
-    assert!(matches!(stopped, CallError::NotFound { .. }), "{stopped}");
+    *book.health.lock() = Err("the database is down");
+    tokio::time::sleep(601 * SECOND).await;
+    assert_eq!((desk.view().is_well(), desk.figures().restarts), (false, 40));
+    *book.health.lock() = Ok(());
+    assert!(services.until_handed_out(desk.view(), 6 * SECOND).await);
+    assert_eq!(services.call("desk", Echo("on".into())).await.as_deref(), Ok("on"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -274,19 +275,12 @@ async fn the_health_check_at_the_start_does_not_count_towards_a_restart() {
     let (host, book) = desk(HostOptions { health_failures: 1, ..HostOptions::default() });
     *book.health.lock() = Err("the till is not there yet");
     let begun = Instant::now();
-    let desk = services.start(host).await.unwrap().unwrap();
+    services.start(host).await.unwrap().unwrap();
     let handle = services.service("desk");
     let served = handle.call(Echo("on".into())).await;
     assert_eq!(served.as_deref(), Ok("on"), "a running instance is used if none is healthy");
     until("it is restarted", || book.starts() == 2).await;
     assert!(begun.elapsed() >= 5 * SECOND, "{:?}", begun.elapsed());
-    desk.supervisor().ended().await;
-    assert_eq!(book.starts(), 4);
-    assert!(
-        begun.elapsed() >= 20 * SECOND,
-        "each restart takes several checks: {:?}",
-        begun.elapsed()
-    );
 }
 
 /// A service whose health check panics or hangs.
@@ -374,37 +368,115 @@ async fn no_call_fails_while_instances_are_replaced() {
     assert_eq!(outcomes.len(), 900);
 }
 
-/// A service whose second start fails.
-struct FailingRestart(Arc<AtomicUsize>);
+/// A service that needs a database for its start and its health check. Its starts fail and panic in turn.
+#[derive(Clone, Default)]
+struct Table {
+    is_down: Arc<AtomicBool>,
+    starts: Arc<AtomicUsize>,
+}
 
-impl Service for FailingRestart {
+impl Table {
+    async fn start(&self, services: &ServiceManager) -> Result<Hosted, StartServiceError> {
+        let table = self.clone();
+        Ok(services.start(ServiceHost::new("table", move || table.clone())).await?.unwrap())
+    }
+}
+
+impl Service for Table {
     fn methods(methods: Methods<Self>) -> Methods<Self> {
         methods.on::<Echo>()
     }
 
     async fn on_start(&self) -> Result<(), Failure> {
-        let tries = self.0.fetch_add(1, Ordering::SeqCst) + 1;
-        if tries == 2 { Err(Failure::new("no connection")) } else { Ok(()) }
+        if self.starts.fetch_add(1, Ordering::SeqCst).is_multiple_of(2) {
+            return self.health().await;
+        }
+        self.health().await.unwrap();
+        Ok(())
+    }
+
+    async fn health(&self) -> Result<(), Failure> {
+        if self.is_down.load(Ordering::SeqCst) {
+            Err(Failure::new("no connection"))
+        } else {
+            Ok(())
+        }
     }
 }
 
-impl Handle<Echo> for FailingRestart {
+impl Handle<Echo> for Table {
     async fn handle(&self, Echo(text): Echo, _: &Context) -> Result<String, Failure> {
         Ok(text)
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_whose_restart_fails_is_started_again() {
-    let services = manager();
-    let tries = Arc::new(AtomicUsize::new(0));
-    let made = tries.clone();
-    let late = services.start(ServiceHost::new("late", move || FailingRestart(made.clone()))).await;
-    let late = late.unwrap().unwrap();
-    kill(&late).await;
-    let handle = services.service("late");
-    assert_eq!(handle.call(Echo("on".into())).await.as_deref(), Ok("on"));
-    assert_eq!(tries.load(Ordering::SeqCst), 3);
+async fn a_service_whose_restarts_fail_during_an_outage_refuses_calls_and_then_recovers() {
+    for is_killed in [false, true] {
+        let (services, table) = (manager(), Table::default());
+        let hosted = table.start(&services).await.unwrap();
+        table.is_down.store(true, Ordering::SeqCst);
+        if is_killed {
+            kill(&hosted).await;
+        }
+        tokio::time::sleep(100 * SECOND).await;
+        let starts = table.starts.load(Ordering::SeqCst);
+        assert!((20..30).contains(&starts), "{starts}");
+        let stopped = services.call("table", Echo("?".into())).await;
+        assert_eq!(stopped, Err(CallError::Stopped { service: "table".into() }));
+        assert!(!hosted.view().is_well());
+
+        table.is_down.store(false, Ordering::SeqCst);
+        tokio::time::sleep(6 * SECOND).await;
+        assert!(hosted.view().is_well());
+        assert_eq!(services.call("table", Echo("on".into())).await.as_deref(), Ok("on"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_during_failing_restarts_is_prompt_and_clean() {
+    let (services, table) = (manager(), Table::default());
+    table.start(&services).await.unwrap();
+    table.is_down.store(true, Ordering::SeqCst);
+    tokio::time::sleep(30 * SECOND).await;
+    let begun = Instant::now();
+    let report = services.system().shutdown(60 * SECOND).await;
+    assert!(report.is_clean(), "{report}");
+    assert!(begun.elapsed() < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_that_hangs_is_cancelled_and_a_slow_one_gets_more_time() {
+    /// A service whose start takes this time, and which is healthy if it takes any.
+    struct Slow(Duration);
+
+    impl Service for Slow {
+        fn methods(methods: Methods<Self>) -> Methods<Self> {
+            methods
+        }
+
+        async fn on_start(&self) -> Result<(), Failure> {
+            tokio::time::sleep(self.0).await;
+            Ok(())
+        }
+
+        async fn health(&self) -> Result<(), Failure> {
+            if self.0.is_zero() { Err(Failure::new("no connection")) } else { Ok(()) }
+        }
+    }
+
+    let starts = AtomicUsize::new(0);
+    let make = move || Slow([0, 86_400, 90][starts.fetch_add(1, Ordering::SeqCst)] * SECOND);
+    let slow = ServiceHost::new("slow", make).start(&system()).await.unwrap();
+    tokio::time::sleep((15 + 60 + 90 + 1) * SECOND).await;
+    assert!(slow.view().is_well());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_start_that_fails_is_an_error() {
+    let table = Table { is_down: Arc::new(true.into()), ..Table::default() };
+    let Err(StartServiceError::Start(why)) = table.start(&manager()).await else { panic!() };
+    assert!(why.reason().contains("no connection"), "{why}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@ mod agent_steps;
 mod agents;
 mod kinds;
 mod machine;
+mod outages;
 #[expect(dead_code, reason = "the README's program has a `main`")]
 mod readme;
 mod registered;
