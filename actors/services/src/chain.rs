@@ -1,5 +1,6 @@
 //! The chain of middleware and layers that a call passes through.
 
+use std::any::TypeId;
 use std::fmt;
 use std::sync::Arc;
 use std::task::{Context as Cx, Poll};
@@ -11,17 +12,33 @@ use tower::{Layer, ServiceExt};
 
 use crate::call::Call;
 use crate::error::CallError;
-use crate::middleware::{CircuitBreaker, Flow, Middleware};
+use crate::middleware::{
+    Cache, CircuitBreaker, Fallback, Flow, Logging, Metering, Middleware, RateLimit,
+};
 use crate::payload::Payload;
 use crate::service::Outcome;
 
 /// A step of a chain: executes a call, or passes it to the next step.
 pub(crate) trait Link: Send + Sync {
     fn call(&self, call: Call) -> BoxFuture<'_, Outcome>;
+
+    /// Returns whether calls meet a guard behind this link. Only the innermost link is asked.
+    fn guarding(&self) -> Guarding {
+        Guarding::Open
+    }
+}
+
+/// Whether calls meet a *guard*: a middleware or layer of the program's own, which may deny them or add credentials.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Guarding {
+    Open,
+    Guarded,
+    /// No instance of the service is known.
+    Unknown,
 }
 
 /// The middleware that calls pass through: [`Middleware`] and [`tower`] layers. The first one added
-/// is the outermost.
+/// is the outermost, except that a [cache](Chain::cache) runs inside all middleware of the program's own.
 ///
 /// Cheap to clone. Clones share their middleware: for example, two services with the same chain
 /// share one rate limit.
@@ -39,8 +56,17 @@ pub(crate) trait Link: Send + Sync {
 /// ```
 #[derive(Clone, Default)]
 pub struct Chain {
-    makers: Vec<Maker>,
+    steps: Vec<Step>,
     pub(crate) breakers: Vec<CircuitBreaker>,
+}
+
+#[derive(Clone)]
+enum Step {
+    /// A guard, as [`Guarding`] defines it.
+    Guard(Maker),
+    Cache(Cache),
+    /// Any other middleware of this crate.
+    Builtin(Maker),
 }
 
 type Maker = Arc<dyn Fn(Arc<dyn Link>) -> Arc<dyn Link> + Send + Sync>;
@@ -54,9 +80,12 @@ impl Chain {
 
     /// Adds a middleware inside the ones added before.
     #[must_use]
-    pub fn with(self, middleware: impl Middleware) -> Self {
+    pub fn with<M: Middleware>(self, middleware: M) -> Self {
         let middleware = Arc::new(middleware);
-        self.link(move |next| Arc::new(MiddlewareLink { middleware: middleware.clone(), next }))
+        let maker: Maker =
+            Arc::new(move |next| Arc::new(MiddlewareLink { middleware: middleware.clone(), next }));
+        let is_builtin = is_builtin(TypeId::of::<M>());
+        self.step(if is_builtin { Step::Builtin(maker) } else { Step::Guard(maker) })
     }
 
     /// Adds a [`tower`] layer inside the middleware added before.
@@ -74,13 +103,15 @@ impl Chain {
         <L::Service as tower::Service<Call>>::Error: Into<tower::BoxError>,
         <L::Service as tower::Service<Call>>::Future: Send + 'static,
     {
-        self.link(move |next| Arc::new(LayerLink(Mutex::new(layer.layer(Next(next))))))
+        let maker: Maker =
+            Arc::new(move |next| Arc::new(LayerLink(Mutex::new(layer.layer(Next(next))))));
+        self.step(Step::Guard(maker))
     }
 
     /// Adds all middleware of `inner` inside the middleware added before.
     #[must_use]
     pub fn then(mut self, inner: &Self) -> Self {
-        self.makers.extend(inner.makers.iter().cloned());
+        self.steps.extend(inner.steps.iter().cloned());
         self.breakers.extend(inner.breakers.iter().cloned());
         self
     }
@@ -94,27 +125,59 @@ impl Chain {
     /// Returns the number of middlewares and layers.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.makers.len()
+        self.steps.len()
     }
 
     /// Returns whether the chain is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.makers.is_empty()
+        self.steps.is_empty()
     }
 
     pub(crate) fn link(
-        mut self,
+        self,
         maker: impl Fn(Arc<dyn Link>) -> Arc<dyn Link> + Send + Sync + 'static,
     ) -> Self {
-        self.makers.push(Arc::new(maker));
+        self.step(Step::Builtin(Arc::new(maker)))
+    }
+
+    /// Adds a cache without the warning. A configuration has its own, which names the key.
+    pub(crate) fn cache_unchecked(self, cache: Cache) -> Self {
+        self.step(Step::Cache(cache))
+    }
+
+    fn step(mut self, step: Step) -> Self {
+        self.steps.push(step);
         self
+    }
+
+    pub(crate) fn has_guard(&self) -> bool {
+        self.steps.iter().any(|it| matches!(it, Step::Guard(_)))
     }
 
     /// Wraps the chain around `innermost`, which executes the calls.
     pub(crate) fn around(&self, innermost: Arc<dyn Link>) -> Arc<dyn Link> {
-        self.makers.iter().rev().fold(innermost, |next, maker| maker(next))
+        let mut steps = Vec::from_iter(&self.steps);
+        if let Some(last_guard) = steps.iter().rposition(|it| matches!(it, Step::Guard(_))) {
+            // The sort is stable, so it only moves the caches behind that guard.
+            steps[..=last_guard].sort_by_key(|it| matches!(it, Step::Cache(_)));
+        }
+        steps.into_iter().rev().fold(innermost.clone(), |next, step| match step {
+            Step::Guard(maker) | Step::Builtin(maker) => maker(next),
+            Step::Cache(cache) => cache.link(next, innermost.clone()),
+        })
     }
+}
+
+/// Returns whether a type of middleware belongs to this crate, and so checks no access.
+fn is_builtin(middleware: TypeId) -> bool {
+    let builtin = [
+        TypeId::of::<Fallback>(),
+        TypeId::of::<Logging>(),
+        TypeId::of::<Metering>(),
+        TypeId::of::<RateLimit>(),
+    ];
+    builtin.contains(&middleware)
 }
 
 impl fmt::Debug for Chain {

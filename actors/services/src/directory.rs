@@ -76,6 +76,8 @@ pub struct Instance {
     /// The instance's identifier for [`Policy::ByKey`](crate::Policy::ByKey), the same on every
     /// node.
     pub place: u64,
+    /// True if the instance [is guarded](ServiceView::is_guarded).
+    pub is_guarded: bool,
 }
 
 /// The reason why an instance was not registered.

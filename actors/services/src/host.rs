@@ -272,6 +272,13 @@ impl ServiceView {
         self.shared.is_healthy()
     }
 
+    /// Returns whether the host has middleware or a layer of the program's own, which may deny access. The
+    /// [cache](crate::Cache) of a caller does not answer for such a service.
+    #[must_use]
+    pub fn is_guarded(&self) -> bool {
+        self.shared.options.middleware.has_guard()
+    }
+
     /// Returns a receiver that is notified of each later change of [`ServiceView::is_well`].
     pub(crate) fn health_changes(&self) -> watch::Receiver<()> {
         self.shared.health_changes()

@@ -147,5 +147,4 @@ pub use {serde_json, tower};
 pub mod __private {
     pub use crate::class::{class_of_call, class_of_failure};
     pub use crate::keyed::{Keyed, KeyedMethod, ServeKeyed};
-    pub use crate::services::options::await_hedges;
 }

@@ -5,7 +5,7 @@ mod builder;
 mod caller;
 mod handles;
 mod hosted;
-pub(crate) mod options;
+mod options;
 mod standing;
 
 use std::borrow::Cow;
@@ -416,7 +416,6 @@ impl ServiceHandle {
             retries: call.retries.unwrap_or(options.retries),
             retry_after: call.retry_after.unwrap_or(options.retry_after),
             hedge_after: call.hedge_after.or(options.hedge_after),
-            awaits_hedges: call.awaits_hedges,
             key: call.key,
             is_repeatable: call.id.is_some(),
             callers: outgoing_call.callers(),

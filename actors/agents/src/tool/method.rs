@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde_json::Value;
-use umbel_services::__private::await_hedges;
 use umbel_services::{
     CallError, CallOptions, Executed, Method, RequestId, ServiceHandle, ServiceManager,
 };
@@ -54,7 +53,7 @@ impl<M: Method> ToolSource for MethodTool<M> {
                 permit.place().into_iter().fold(options, |it, place| it.header("place", place));
             // The pauses between the service's own retries would count as a running call.
             let options = if permit.holder.is_retry { options.retries(0) } else { options };
-            let answer = self.service.call_with(await_hedges(options), permit.parse::<M>()?).await;
+            let answer = self.service.call_with(options, permit.parse::<M>()?).await;
             let has_waited = permit.holder.is_retry || permit.holder.is_resumed;
             shown(&answer.map_err(|why| error::<M>(why, has_waited))?)
         })

@@ -119,6 +119,7 @@ impl Follow for Local {
                 address: view.address().clone(),
                 node: None,
                 place: *place,
+                is_guarded: view.is_guarded(),
             };
             self.listed = listed.map(instance).collect();
         }

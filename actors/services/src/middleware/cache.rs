@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::call::Call;
-use crate::chain::{Chain, Link};
+use crate::chain::{Chain, Guarding, Link};
 use crate::payload::Payload;
 use crate::service::Outcome;
 
@@ -33,6 +33,9 @@ impl Default for CacheOptions {
 ///
 /// Errors are not cached, nor are answers to requests that JSON [cannot represent](Payload). Add a
 /// cache with [`Chain::cache`].
+///
+/// A cache skips no check of access in a middleware. It runs inside all middleware and layers of the program's own.
+/// At a caller, it does nothing for a service whose host [has any of those](crate::ServiceView::is_guarded).
 #[derive(Clone)]
 pub struct Cache {
     methods: BTreeSet<String>,
@@ -85,11 +88,15 @@ impl Cache {
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+
+    pub(crate) fn link(&self, next: Arc<dyn Link>, innermost: Arc<dyn Link>) -> Arc<dyn Link> {
+        Arc::new(CacheLink { cache: self.clone(), next, innermost, warning: Once::new() })
+    }
 }
 
 impl Chain {
-    /// Adds a cache inside the middleware added before. Logs a warning if the cache names no
-    /// [methods](Cache::methods).
+    /// Adds a cache inside the middleware added before, and inside later ones of the program's own. Logs a warning
+    /// if the cache names no [methods](Cache::methods).
     #[must_use]
     pub fn cache(self, cache: Cache) -> Self {
         if cache.methods.is_empty() {
@@ -99,18 +106,12 @@ impl Chain {
         }
         self.cache_unchecked(cache)
     }
-
-    /// Adds a cache without the warning. A configuration has its own, which names the key.
-    pub(crate) fn cache_unchecked(self, cache: Cache) -> Self {
-        self.link(move |next| {
-            Arc::new(CacheLink { cache: cache.clone(), next, warning: Once::new() })
-        })
-    }
 }
 
 struct CacheLink {
     cache: Cache,
     next: Arc<dyn Link>,
+    innermost: Arc<dyn Link>,
     /// The warning of a named method that is not idempotent.
     warning: Once,
 }
@@ -128,7 +129,10 @@ impl Link for CacheLink {
             metrics::counter!("umbel_service_cache_misses_total", &labels).increment(1);
             let answer = self.next.call(call).await?;
             let until = Instant::now() + *within;
-            answers.insert(key, CachedAnswer { answer: answer.clone(), until });
+            // The instances may have become known only during the call.
+            if self.innermost.guarding() == Guarding::Open {
+                answers.insert(key, CachedAnswer { answer: answer.clone(), until });
+            }
             Ok(answer)
         })
     }
@@ -148,6 +152,9 @@ impl CacheLink {
                     "the cache skips a call that is not idempotent: mark the method `#[idempotent]` if it only reads"
                 );
         });
+            return None;
+        }
+        if self.innermost.guarding() == Guarding::Guarded {
             return None;
         }
         let headers = context.headers.clone().into_iter().collect();

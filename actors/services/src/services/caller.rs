@@ -14,7 +14,7 @@ use super::options::ServiceOptions;
 use super::standing::Unanswered;
 use crate::call::{Call, CallContext};
 use crate::callers::Callers;
-use crate::chain::Link;
+use crate::chain::{Guarding, Link};
 use crate::error::{CallError, Executed};
 use crate::message::{Request, ServiceMessage};
 use crate::payload::Payload;
@@ -36,8 +36,6 @@ pub(crate) struct CallPlan {
     pub(crate) retries: u32,
     pub(crate) retry_after: Duration,
     pub(crate) hedge_after: Option<Duration>,
-    /// True if a refusal waits for the attempts that still run.
-    pub(crate) awaits_hedges: bool,
     pub(crate) key: Option<Vec<u8>>,
     /// True if the caller may repeat the call with the same id.
     pub(crate) is_repeatable: bool,
@@ -59,6 +57,17 @@ impl Link for Caller {
             let late = Err(CallError::TimedOut { within });
             timeout_at(deadline, self.attempts(call)).await.unwrap_or(late)
         })
+    }
+
+    fn guarding(&self) -> Guarding {
+        let instances = self.handles.of(&self.service).instances();
+        if instances.is_empty() {
+            Guarding::Unknown
+        } else if instances.iter().any(|it| it.is_guarded) {
+            Guarding::Guarded
+        } else {
+            Guarding::Open
+        }
     }
 }
 
@@ -257,7 +266,6 @@ impl CallPlan {
             retries: options.retries,
             retry_after: options.retry_after,
             hedge_after: options.hedge_after,
-            awaits_hedges: false,
             key: None,
             is_repeatable: false,
             callers: Callers::default(),

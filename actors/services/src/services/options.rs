@@ -21,7 +21,7 @@ pub struct ServiceOptions {
     /// is unreachable, another instance is tried without a wait.
     pub retry_after: Duration,
     /// Time after which a call that has no answer yet is also sent to a second instance, if the
-    /// method is idempotent. The first answer counts.
+    /// method is idempotent. The first success counts, and a failure waits for the other attempt.
     ///
     /// By default, such a call is sent to one more instance after a third of its time, and again after
     /// two thirds. Each of these attempts counts as a retry. At most four calls are repeated in this
@@ -70,17 +70,10 @@ pub struct CallOptions {
     pub(crate) retries: Option<u32>,
     pub(crate) retry_after: Option<Duration>,
     pub(crate) hedge_after: Option<Duration>,
-    pub(crate) awaits_hedges: bool,
     pub(crate) is_idempotent: Option<bool>,
     pub(crate) id: Option<RequestId>,
     pub(crate) key: Option<Vec<u8>>,
     pub(crate) headers: BTreeMap<String, String>,
-}
-
-/// Lets no refusal end a call while another of its attempts runs. A partner may refuse the second copy of a running action.
-#[must_use]
-pub fn await_hedges(options: CallOptions) -> CallOptions {
-    CallOptions { awaits_hedges: true, ..options }
 }
 
 impl CallOptions {

@@ -1,14 +1,16 @@
 //! Instances that pass their health checks, but do not answer calls.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use umbel_services::{
-    CallError, CallOptions, Chain, HostOptions, Logging, Method, ServiceHandle, ServiceManager,
-    ServiceOptions,
+    CallError, CallOptions, Chain, Context, Failure, Handle, HostOptions, Logging, Method, Methods,
+    Service, ServiceHandle, ServiceHost, ServiceManager, ServiceOptions,
 };
 
 use crate::support::*;
@@ -66,18 +68,45 @@ async fn idempotent_calls_succeed_while_two_of_three_instances_hang() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_by_the_second_instance_ends_a_call_whose_first_attempt_hangs() {
-    let services = manager();
-    let (desk, [hung, _]) = desks(&services, 1).await;
-    let blocker = desk.clone();
-    tokio::spawn(async move { blocker.call(Wait).await });
-    until("the only worker hangs", || hung.running() == 1).await;
-    let begun = Instant::now();
-    for _ in 0..2 {
-        let why = desk.call_with(CallOptions::new().idempotent(true), Fail::Sold).await;
-        assert_eq!(why.unwrap_err().to_string(), "all are sold (sold_out)");
+async fn a_refusal_of_the_second_copy_of_a_running_request_does_not_end_the_call() {
+    /// Pays through a partner, which refuses a payment that it already runs.
+    struct Till(Arc<AtomicBool>);
+
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Pay(Duration);
+
+    impl Method for Pay {
+        const NAME: &'static str = "pay";
+        const IDEMPOTENT: bool = true;
+        type Answer = ();
     }
-    assert_eq!(begun.elapsed().as_secs(), 10);
+
+    impl Service for Till {
+        fn methods(methods: Methods<Self>) -> Methods<Self> {
+            methods.on::<Pay>()
+        }
+    }
+
+    impl Handle<Pay> for Till {
+        async fn handle(&self, Pay(takes): Pay, _: &Context) -> Result<(), Failure> {
+            if self.0.swap(true, Ordering::SeqCst) {
+                return Err(Failure::new("this payment is in progress"));
+            }
+            sleep(takes).await;
+            Ok(())
+        }
+    }
+
+    let unknown = Err(CallError::TimedOut { within: 30 * SECOND });
+    for (takes, outcome) in [(15 * SECOND, Ok(())), (60 * SECOND, unknown)] {
+        let (services, is_running) = (manager(), Arc::new(AtomicBool::new(false)));
+        for instance in ["1", "2"] {
+            let is_running = is_running.clone();
+            let host = ServiceHost::new("till", move || Till(is_running.clone()));
+            services.start(host.instance(instance)).await.unwrap();
+        }
+        assert_eq!(services.call("till", Pay(takes)).await, outcome);
+    }
 }
 
 #[tokio::test(start_paused = true)]

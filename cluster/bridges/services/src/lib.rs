@@ -63,6 +63,9 @@ const PLACE: &str = "umbel.place";
 /// The metadata key of an instance that shuts down. Other nodes call it only if there is no other.
 const LEAVING: &str = "umbel.leaving";
 
+/// The metadata key of an instance that [is guarded](ServiceView::is_guarded).
+const GUARDED: &str = "umbel.guarded";
+
 /// The second name of each instance on a node that gives way. Other nodes call it only if there is no other.
 const GIVING_WAY: &str = "umbel.giving-way";
 
@@ -89,14 +92,9 @@ impl Directory for ClusterDirectory {
 
     fn register(&self, view: ServiceView) -> BoxFuture<'_, Result<(), DirectoryError>> {
         Box::pin(async move {
-            let place = format!("{:016x}", self.node.system().random());
             let checked = Arc::new(Checked::new(&self.node, &view));
-            let offer = Offer {
-                tags: [SERVICE_TAG.to_owned()].into(),
-                metadata: [(PLACE.to_owned(), place)].into(),
-                check: HealthCheck::custom(move || checked.clone().check()),
-                ..Offer::default()
-            };
+            let check = HealthCheck::custom(move || checked.clone().check());
+            let offer = offer(&view, self.node.system().random()).check(check);
             let registered = self.node.register_with(view.name(), view.address(), offer).await;
             registered.map_err(|why| match why {
                 umbel_cluster::RegisterError::Ended => DirectoryError::Ended,
@@ -118,18 +116,18 @@ impl Directory for ClusterDirectory {
             let Some(own) = all.iter().find(|it| it.address == *view.address()) else {
                 return false;
             };
-            let place = format!("{:016x}", own.place);
-            let offer = Offer {
-                tags: [SERVICE_TAG.to_owned()].into(),
-                metadata: [(PLACE.to_owned(), place), (LEAVING.to_owned(), "1".to_owned())].into(),
-                // A new check would hide the instance from its own node until it has passed.
-                check: HealthCheck::None,
-                ..Offer::default()
-            };
+            // A new check would hide the instance from its own node until it has passed.
+            let offer = offer(&view, own.place).metadata(LEAVING, "1").check(HealthCheck::None);
             self.node.register_with(view.name(), view.address(), offer).await.is_ok()
                 && all.len() > 1
         })
     }
+}
+
+/// Returns the tag and the metadata of an instance.
+fn offer(view: &ServiceView, place: u64) -> Offer {
+    let offer = Offer::new().tag(SERVICE_TAG).metadata(PLACE, format!("{place:016x}"));
+    if view.is_guarded() { offer.metadata(GUARDED, "1") } else { offer }
 }
 
 /// A registered instance on this node.
@@ -212,6 +210,7 @@ fn instance(found: &Found) -> Instance {
         address: found.address.clone(),
         node: found.address.node().map(Into::into),
         place: place.unwrap_or_default(),
+        is_guarded: found.metadata.contains_key(GUARDED),
     }
 }
 

@@ -12,7 +12,6 @@ use umbel_actors::System;
 
 use super::{CallPlan, Caller, Failed, OVERDUE_DIVISOR, Picked, Role, combined_error};
 use crate::call::CallContext;
-use crate::error::Executed;
 use crate::payload::Payload;
 use crate::spans::AttemptRecorder;
 
@@ -22,8 +21,7 @@ pub(super) struct Hedging {
     begun: Instant,
     interval: Duration,
     count: u32,
-    /// True unless the user has asked for the hedge. It then needs a permit, and must not delay a
-    /// failure that would have ended the call.
+    /// True unless the user has asked for the hedge. It then needs a permit.
     is_default: bool,
 }
 
@@ -51,7 +49,8 @@ impl Caller {
     }
 
     /// Makes an attempt, and while there is no answer, further ones at other instances. The first
-    /// answer counts. If one attempt fails, the others are awaited.
+    /// success counts. If one attempt fails, the others are awaited: a partner may refuse the second
+    /// copy of an action that it is carrying out.
     pub(super) async fn hedged(
         &self,
         picked: Picked,
@@ -87,9 +86,8 @@ impl Caller {
                         Ok(answer) => return Ok(answer),
                         Err(why) => why,
                     };
-                    let is_final = why.executed() == Executed::Yes && !why.may_be_tried_again(true);
                     let why = combined_error(failure.take(), why);
-                    if running.is_empty() || (is_default && is_final && !plan.awaits_hedges) {
+                    if running.is_empty() {
                         return Err((why, Some(at)));
                     }
                     failure = Some(why);

@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use umbel_cluster::{Identity, MemoryNetwork, Node};
 use umbel_cluster_services::ClusterDirectory;
 use umbel_services::{
-    CallError, CallOptions, ConfigFormat, Executed, HostOptions, Hosted, Policy, ServiceManager,
-    ServiceOptions, ServicesConfig,
+    Cache, CacheOptions, CallError, CallOptions, Chain, ConfigFormat, Executed, HostOptions,
+    Hosted, Middleware, Policy, ServiceManager, ServiceOptions, ServicesConfig,
 };
 use umbel_testkit::cluster::Cluster;
 use umbel_testkit::services::*;
@@ -53,6 +53,27 @@ async fn the_suite_passes_on_the_node_that_calls() {
     let node = Cluster::new().node("a", None).await;
     let services = services(&node, ServiceOptions::default());
     suite::all(&services, &services).await;
+}
+
+#[tokio::test]
+async fn a_callers_cache_skips_a_service_on_another_node_only_if_its_host_can_deny_a_call() {
+    struct Check;
+
+    impl Middleware for Check {}
+
+    for (at_host, executed) in [(Chain::new(), 1), (Chain::new().with(Check), 3)] {
+        let cluster = Cluster::new();
+        let a = cluster.node("a", None).await;
+        let b = cluster.node("b", Some(&a)).await;
+        let options = HostOptions { middleware: at_host, ..HostOptions::default() };
+        let (_, book) = start(&services(&a, ServiceOptions::default()), options).await;
+        let middleware = Chain::new().cache(Cache::new(CacheOptions::default()).methods(["echo"]));
+        let callers = services(&b, ServiceOptions { middleware, ..ServiceOptions::default() });
+        for _ in 0..3 {
+            callers.call("desk", Echo("x".into())).await.unwrap();
+        }
+        assert_eq!(book.executed(), executed);
+    }
 }
 
 #[tokio::test]
