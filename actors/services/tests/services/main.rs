@@ -9,6 +9,7 @@ mod failures;
 mod host;
 mod hung_instances;
 mod middleware;
+mod outages;
 mod placement;
 mod promises;
 mod reentrant_calls;
