@@ -2,6 +2,7 @@
 const assert = require("node:assert/strict");
 const { execSync } = require("node:child_process");
 const { connect } = require("node:net");
+const { createServer } = require("node:http");
 const axe = require("axe-core");
 const { chromium } = require("playwright-core");
 
@@ -9,7 +10,7 @@ const [url, part, socket] = process.argv.slice(2);
 const VIEWS = { t: "tree", a: "actors", r: "registry", p: "topics", d: "letters", m: "modules", o: "owned", e: "events", u: "durable", v: "approvals", c: "cluster" };
 
 async function inspect(page, view, name = view) {
-  await page.goto(new URL(view, url).href);
+  await page.goto(new URL(view, page.url()).href);
   await page.locator("section, h1:has-text('No durable actors'), h1:has-text(' approvals')").first().waitFor();
   await page.evaluate(axe.source);
   const bytes = await page.evaluate(() => performance.getEntries().reduce((sum, it) => sum + (it.initiatorType === "fetch" ? 0 : it.encodedBodySize || 0), 0));
@@ -28,7 +29,7 @@ async function inspect(page, view, name = view) {
 }
 
 async function readMap(page) {
-  await page.goto(new URL("cluster", url).href);
+  await page.goto(new URL("cluster", page.url()).href);
   for (const width of [1100, 1280, 1400, 1440]) {
     await page.setViewportSize({ width, height: 800 });
     const pixels = await page.evaluate(() => {
@@ -110,6 +111,26 @@ async function refuseOne(page) {
   await page.waitForURL("**/approvals");
 }
 
+// A page on another port links to the dashboard. As `localhost`, it is also of another site.
+async function comeFromElsewhere(browser) {
+  const headers = [];
+  const other = createServer((request, response) => {
+    headers.push(request.headers.cookie, request.headers.referer?.match(/[0-9a-f]{32}/)?.[0]);
+    response.writeHead(200, { "content-type": "text/html" }).end(`<a href="${url}">Dashboard</a>`);
+  });
+  await new Promise((resolve) => other.listen(0, "127.0.0.1", resolve));
+  const page = await browser.newPage();
+  await page.goto(`http://localhost:${other.address().port}/`);
+  await page.getByText("Dashboard").click();
+  await page.locator("#views").waitFor();
+  const sameHost = `http://127.0.0.1:${other.address().port}${new URL(url).pathname}cluster`;
+  await page.evaluate((to) => location.assign(to), sameHost);
+  await page.waitForURL(sameHost);
+  await page.close();
+  other.close();
+  assert.deepEqual(headers.filter(Boolean), []);
+}
+
 (async () => {
   const browser = await chromium.launch({ executablePath: process.env.TEST_CHROMIUM ?? execSync("command -v chromium").toString().trim() });
   try {
@@ -127,6 +148,7 @@ async function refuseOne(page) {
       await readMap(page);
       await useKeys(page);
       await followEvents(page);
+      await comeFromElsewhere(browser);
     } else if (part === "durable") {
       await discardOne(page);
     } else if (part === "agents") {

@@ -73,6 +73,14 @@ async fn be_the_child() {
             eprintln!("the default file is reported: {}", rules.contains(&"default_database"));
             app.run().await
         }
+        "text" => {
+            let _app = app.start().await.unwrap();
+            let text = format!("tea\nFORGED \x1b[2J{}", "y".repeat(100_000));
+            tracing::info_span!("order", %text)
+                .in_scope(|| tracing::warn!(%text, "refused {text}"));
+            std::thread::spawn(move || panic!("refused {text}")).join().unwrap_err();
+            std::process::exit(0)
+        }
         "stuck" => app.module(|| Stuck).run().await,
         "failing" => {
             let mut options = RuntimeOptions::default();
@@ -160,6 +168,18 @@ async fn a_main_with_its_own_loop_restarts_after_a_kill_and_exits_at_a_signal() 
         let mut process = Process::start(folder.path(), "loop", RESTARTING);
         assert_eq!(process.prints("shop is ready").await, "");
         assert_eq!(process.status_after(signal).await, status);
+    }
+}
+
+#[tokio::test]
+async fn text_in_a_log_entry_or_a_panic_is_escaped_and_cut() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    let mut process = Process::start(folder.path(), "text", &[]);
+    for (start, values) in [("order{text=", 3), ("panicked at", 1)] {
+        let line = process.prints(start).await;
+        assert_eq!(line.matches(r"tea\nFORGED \u{1b}[2Jyyy").count(), values);
+        assert!(line.len() < values * 5000);
     }
 }
 

@@ -19,12 +19,18 @@ fn only_requests_with_the_token_from_a_known_host_and_origin_are_served() {
     let welcome = get(&format!("?token={token}"), &[host]);
     assert!(
         welcome.starts_with("303")
-            && welcome.contains("HttpOnly; SameSite=Strict")
+            && welcome.contains("HttpOnly; SameSite=Lax")
             && welcome.contains("default-src 'self'")
     );
     let cookie = welcome.split_once("\nset-").unwrap().1.split_once(';').unwrap().0;
+    // A browser sends the cookie to each port, but only below its path.
+    let folder = welcome.split_once("; Path=/tools/umbel/").unwrap().1.split_once(';').unwrap().0;
+    assert!(folder.len() > 32 && !welcome.contains(token), "{welcome}");
+    assert!(welcome.contains(&format!("location: /tools/umbel/{folder}cluster")), "{welcome}");
     for (path, headers, status) in [
-        ("cluster", &[host][..], "401"),
+        (&*format!("{folder}style.css"), &[host][..], "401"),
+        (&format!("{folder}style.css"), &[host, cookie], "200"),
+        ("cluster", &[host], "401"),
         ("?token=wrong", &[host], "401"),
         ("style.css", &["host: other.example", bearer], "403"),
         ("style.css", &[host, cookie, "origin: http://127.0.0.1:1"], "403"),
