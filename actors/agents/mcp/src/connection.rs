@@ -157,7 +157,10 @@ impl Connection {
         command.args(&endpoint.args).env_clear();
         command.envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         command.envs(endpoint.env.iter().map(|(name, value)| (name, value.expose())));
-        let mut shown = endpoint.command.clone();
+        let mut shown = endpoint.program().to_owned();
+        if shown != endpoint.command {
+            shown += " … (the command has spaces, and arguments belong in `args`)";
+        }
         if let Some(folder) = endpoint.cwd.as_ref().filter(|it| !it.as_os_str().is_empty()) {
             command.current_dir(folder);
             shown += &format!(" in {}", folder.display());

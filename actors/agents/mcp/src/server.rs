@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use umbel_secret::Secret;
+use umbel_secret::{Secret, if_name, without_value};
 
 use crate::token::{Token, by_client_credentials};
 use crate::{ClientCredentials, McpError, Signatures};
@@ -57,10 +57,17 @@ pub(crate) struct Endpoint {
     unknown: BTreeMap<String, IgnoredAny>,
 }
 
+impl Endpoint {
+    /// Returns the first word of the command. The rest may be arguments, with a key.
+    pub(crate) fn program(&self) -> &str {
+        self.command.split_whitespace().next().unwrap_or_default()
+    }
+}
+
 /// Omits the URL and the arguments, which may have a key.
 impl std::fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Endpoint").field("command", &self.command).finish_non_exhaustive()
+        f.debug_struct("Endpoint").field("command", &self.program()).finish_non_exhaustive()
     }
 }
 
@@ -97,13 +104,13 @@ impl McpServer {
             mcp_servers: BTreeMap<String, Endpoint>,
         }
         let file: File = serde_json::from_str(text.trim_start_matches('\u{feff}'))
-            .map_err(|why| McpError::Invalid(why.to_string()))?;
+            .map_err(|why| McpError::Invalid(without_value(&why.to_string())))?;
         Ok(file
             .mcp_servers
             .into_iter()
             .filter(|it| !it.1.disabled)
             .map(|(server, mut it)| {
-                for key in it.unknown.keys() {
+                for key in it.unknown.keys().map(|key| if_name(key)) {
                     tracing::warn!(target: "umbel::mcp", server, key, "ignoring a key of an MCP server");
                 }
                 for value in it.env.values_mut().chain(it.headers.values_mut()) {

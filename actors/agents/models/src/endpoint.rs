@@ -1,6 +1,7 @@
 //! The HTTP requests to one server.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
@@ -11,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use umbel_agents::__private::Declared;
 use umbel_agents::ModelError;
 use umbel_derive::DebugAsDisplay;
-use umbel_secret::Secret;
+use umbel_secret::{Secret, if_name};
 use umbel_supervision::__private::causes;
 use umbel_supervision::Backoff;
 
@@ -26,7 +27,7 @@ pub(crate) const RETRY: Backoff = Backoff::exponential(Duration::from_millis(500
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A server, with the credentials and the time limits for it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Endpoint {
     client: Client,
     url: Url,
@@ -37,6 +38,14 @@ pub struct Endpoint {
     pub(crate) start_max: Duration,
     /// Number of repetitions after the statuses 429 and 503. Those precede all output, so no text arrives twice.
     pub(crate) retries_max: u32,
+}
+
+/// Omits the path, the query and the headers, which may have a key.
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let origin = self.url.origin().ascii_serialization();
+        f.debug_struct("Endpoint").field("origin", &origin).finish_non_exhaustive()
+    }
 }
 
 /// Error returned when no client can be made for a URL.
@@ -166,6 +175,7 @@ impl Endpoint {
             let (Ok(name), Ok(mut value)) =
                 (HeaderName::try_from(name), HeaderValue::from_str(value))
             else {
+                let name = if_name(name);
                 return Err(ModelError::NotSent(format!("the header {name:?} is invalid")));
             };
             value.set_sensitive(true);

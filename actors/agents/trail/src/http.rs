@@ -42,6 +42,8 @@ impl UrlAnchor {
         let is_plain = |it: &Url| {
             ["http", "https"].contains(&it.scheme())
                 && it.as_str() == it.origin().ascii_serialization() + it.path()
+                // A password with `/` ends the host early, and errors would show the rest.
+                && !it.path().contains('@')
         };
         let mut url = Url::parse(url).ok().filter(is_plain).ok_or_else(|| {
             TrailError::Unavailable(

@@ -26,4 +26,4 @@ mod value;
 pub use pem::{Pem, PemError};
 pub use secret::{SECRET, Secret};
 pub use text::decode_text;
-pub use value::without_value;
+pub use value::{if_name, without_value};

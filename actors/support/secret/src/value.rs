@@ -24,6 +24,23 @@ pub fn without_value(why: &str) -> String {
     format!("{before}{}{expected}", kind.trim_end())
 }
 
+/// Returns an unknown key for an error, or `…` unless it looks like a name. A lost quote or line break
+/// can turn a secret into a key.
+///
+/// ```
+/// use umbel_secret::if_name;
+///
+/// assert_eq!(if_name("http2_listn"), "http2_listn");
+/// assert_eq!(if_name("9f86d081884c7d65"), "…");
+/// assert_eq!(if_name("token:sesame"), "…");
+/// ```
+#[must_use]
+pub fn if_name(key: &str) -> &str {
+    let digits = key.chars().filter(char::is_ascii_digit).count();
+    let is_syntax = |it: char| it.is_ascii_punctuation() && !"_-.".contains(it);
+    if key.len() <= 31 && digits <= 1 && !key.contains(is_syntax) { key } else { "…" }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

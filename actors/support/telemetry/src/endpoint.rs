@@ -38,6 +38,10 @@ impl fmt::Display for Endpoint {
     /// Omits the user info and the query: both may contain secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let uri = &self.0;
+        // A password with `/` or `?` ends the host early, and its rest follows.
+        if uri.path_and_query().is_some_and(|rest| rest.as_str().contains('@')) {
+            return f.write_str("a URL with `@` after its host");
+        }
         write!(f, "{}://{}", uri.scheme_str().unwrap_or_default(), uri.host().unwrap_or_default())?;
         if let Some(port) = uri.port_u16() {
             write!(f, ":{port}")?;
@@ -78,5 +82,7 @@ mod tests {
     fn display_and_debug_omit_passwords() {
         let endpoint = Endpoint::exactly("https://me:secret@a:1/b?token=secret").unwrap();
         assert_eq!(format!("{endpoint} {endpoint:?}"), "https://a:1/b https://a:1/b");
+        let unescaped = Endpoint::exactly("https://me:1/secret@a/b").unwrap();
+        assert_eq!(unescaped.to_string(), "a URL with `@` after its host");
     }
 }

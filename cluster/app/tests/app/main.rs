@@ -32,6 +32,7 @@ mod refusals;
 mod registered;
 mod replicas;
 mod resuming;
+mod secrets;
 mod server;
 mod state;
 mod stored;

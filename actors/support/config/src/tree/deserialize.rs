@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 use std::fmt;
 
-use serde::de::value::MapDeserializer;
+use serde::de::value::{self, MapDeserializer};
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Unexpected,
     VariantAccess, Visitor,
 };
-use umbel_secret::{SECRET, without_value};
+use umbel_secret::{SECRET, if_name, without_value};
 
 use super::scalar::{self, Guess};
 use super::{Tree, Value};
@@ -72,6 +72,14 @@ impl Error for Fault {
     fn custom<T: fmt::Display>(why: T) -> Self {
         let why = without_value(&why.to_string());
         Self { why, path: Vec::new(), is_rooted: false, place: None, is_missing: false }
+    }
+
+    fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
+        Self::custom(value::Error::unknown_field(if_name(field), expected))
+    }
+
+    fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
+        Self::custom(value::Error::unknown_variant(if_name(variant), expected))
     }
 
     fn missing_field(field: &'static str) -> Self {
@@ -311,7 +319,9 @@ impl<'de> Deserializer<'de> for &'de Tree {
             && let Some((unknown, (key, value))) =
                 table.iter().find(|(key, _)| !fields.contains(&key.as_str()))
         {
-            return Err(Fault::unknown_field(unknown, fields).at(key).under(unknown, value));
+            return Err(Fault::unknown_field(unknown, fields)
+                .at(key)
+                .under(if_name(unknown), value));
         }
         match self.word() {
             Some(date) if name == DATE.0 => {
@@ -381,7 +391,7 @@ impl<'de> MapAccess<'de> for Entries<'de> {
         self.value = Some(entry);
         let (key, value) = entry;
         let name = key.word().unwrap_or_default();
-        seed.deserialize(key).map(Some).map_err(|fault| fault.under(name, value))
+        seed.deserialize(key).map(Some).map_err(|fault| fault.under(if_name(name), value))
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Fault> {
@@ -411,7 +421,7 @@ impl<'de> EnumAccess<'de> for Variant<'de> {
         self,
         seed: V,
     ) -> Result<(V::Value, Self::Variant), Fault> {
-        let name = serde::de::value::BorrowedStrDeserializer::new(self.name);
+        let name = value::BorrowedStrDeserializer::new(self.name);
         Ok((seed.deserialize(name)?, Inside(self.value)))
     }
 }
