@@ -159,7 +159,7 @@ impl Connection {
         command.envs(endpoint.env.iter().map(|(name, value)| (name, value.expose())));
         let mut shown = endpoint.program().to_owned();
         if shown != endpoint.command {
-            shown += " … (the command has spaces, and arguments belong in `args`)";
+            shown += " … (arguments belong in `args`, and variables in `env`)";
         }
         if let Some(folder) = endpoint.cwd.as_ref().filter(|it| !it.as_os_str().is_empty()) {
             command.current_dir(folder);

@@ -58,9 +58,9 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns the first word of the command. The rest may be arguments, with a key.
+    /// Returns the first word of the command. The rest may be arguments or a variable's value, with a key.
     pub(crate) fn program(&self) -> &str {
-        self.command.split_whitespace().next().unwrap_or_default()
+        self.command.split(|it: char| it.is_whitespace() || it == '=').next().unwrap_or_default()
     }
 }
 

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use umbel_confine::Quota;
+use umbel_secret::without_value;
 
 pub use self::library::Templates;
 pub(crate) use self::library::built_in;
@@ -74,7 +75,8 @@ impl Template {
             // The line itself is not repeated, because `env` may hold secrets.
             let before = text.bytes().take(why.span().map_or(0, |span| span.start));
             let line = 1 + before.filter(|byte| *byte == b'\n').count();
-            SandboxError::Invalid(format!("line {line} of the template: {}", why.message()))
+            let why = without_value(why.message());
+            SandboxError::Invalid(format!("line {line} of the template: {why}"))
         })?;
         template.check().map(|()| template)
     }

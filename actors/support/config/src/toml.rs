@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
-use umbel_secret::without_value;
+use umbel_secret::{if_name, without_value};
 
 use crate::error::ConfigError;
 use crate::place::Place;
@@ -75,7 +75,7 @@ impl Source<'_> {
         let mut message = without_value(why.message()).trim().replace('\n', ", ");
         if message == "duplicate key" {
             let key = self.text.get(span.clone()).unwrap_or_default();
-            message = format!("duplicate key `{key}`");
+            message = format!("duplicate key `{}`", if_name(key));
             let (table, _) = DeTable::parse_recoverable(self.text);
             if let [first] = self.before(table.get_ref(), key, span.start)[..] {
                 message += &format!(", which is already on line {first}");

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag, options};
-use umbel_secret::without_value;
+use umbel_secret::{if_name, without_value};
 
 use crate::error::ConfigError;
 use crate::place::Place;
@@ -174,6 +174,7 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Builder<'_, I
             if let Some((first, _)) = table.get(&key) {
                 let first: &Tree = first;
                 let Place::Line(_, first) = &first.place else { continue };
+                let key = if_name(&key);
                 let why = format!("duplicate key `{key}`, which is already on line {first}");
                 return Err(wrong(line, why));
             }

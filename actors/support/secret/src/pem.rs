@@ -40,7 +40,9 @@ impl Pem {
         if matches!(bytes, [0x30, 0x81..=0x83, ..]) {
             return Err(PemError::Der);
         }
-        let text = decode_text(bytes).map_err(PemError::Encoding)?;
+        // Only ASCII has a meaning, in whichever encoding the comments are.
+        let ascii = bytes.iter().filter(|byte| matches!(byte, 1..=127));
+        let text: String = ascii.map(|byte| char::from(*byte)).collect();
         if text.trim_start().starts_with(BEGIN_IN_BASE64) {
             return Err(PemError::Base64);
         }
@@ -52,10 +54,13 @@ impl Pem {
                 pem.add_section(piece, line)?;
             }
             line += piece.matches('\n').count();
-            if index == 0 || piece.contains('\n') {
-                let line_start = piece.rsplit('\n').next().unwrap_or_default();
+            if index == 0 || piece.contains(['\n', '\r']) {
+                let line_start = piece.rsplit(['\n', '\r']).next().unwrap_or_default();
                 is_comment = line_start.trim_start().starts_with('#');
             }
+        }
+        if pem.contents.is_empty() {
+            decode_text(bytes).map_err(PemError::Encoding)?;
         }
         Ok(pem)
     }
@@ -84,11 +89,14 @@ impl Pem {
     /// show the content.
     ///
     /// # Errors
-    /// Returns [`PemError::NoPath`] if `path` has a part of a PEM file.
+    /// Returns [`PemError::NoPath`] if `path` has a part of a PEM file, or is a long Base64 that names no file.
     pub fn check_path(path: &Path) -> Result<(), PemError> {
-        let path = path.to_string_lossy();
+        let text = path.to_string_lossy();
+        let is_base64 = |it: char| it.is_ascii_alphanumeric() || "+/= ".contains(it);
+        let is_body = text.len() >= LINE_BYTES && text.chars().all(is_base64) && !path.exists();
         let marks = ["--BEGIN", "--END", "PRIVATE KEY", BEGIN_IN_BASE64, "\n"];
-        if marks.iter().any(|mark| path.contains(mark)) { Err(PemError::NoPath) } else { Ok(()) }
+        let is_content = is_body || marks.iter().any(|mark| text.contains(mark));
+        if is_content { Err(PemError::NoPath) } else { Ok(()) }
     }
 
     /// Returns the certificates, in order. There is at least one.

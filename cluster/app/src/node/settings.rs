@@ -134,7 +134,10 @@ impl Settings {
         if revoked.symlink_metadata().is_ok() {
             return Some(files.revocation_lists(revoked));
         }
-        tracing::info!(target: "umbel", "{} does not exist, so no certificate is revoked until it appears", revoked.display());
+        // Any other value fails the start, and may be the content of a key.
+        if folder.is_dir() {
+            tracing::info!(target: "umbel", "{} does not exist, so no certificate is revoked until it appears", revoked.display());
+        }
         Some(files.later_revocation_lists(revoked))
     }
 

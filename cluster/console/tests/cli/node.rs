@@ -281,7 +281,7 @@ fn an_invalid_development_authority_is_reported_with_advice() {
     fs::write(&certificate, "").unwrap();
     refused("ca.pem is of no use: it is empty", anew);
     fs::write(&certificate, &good[..300]).unwrap();
-    refused("ca.pem is of no use: it is not PEM (it is cut short", anew);
+    refused("ca.pem is of no use: it is cut short", anew);
     fs::remove_file(&certificate).unwrap();
     refused("not empty", anew);
     fs::write(&certificate, &good).unwrap();

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::fmt;
 
-use serde::de::value::{self, MapDeserializer};
+use serde::de::value::MapDeserializer;
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Unexpected,
     VariantAccess, Visitor,
@@ -72,14 +72,6 @@ impl Error for Fault {
     fn custom<T: fmt::Display>(why: T) -> Self {
         let why = without_value(&why.to_string());
         Self { why, path: Vec::new(), is_rooted: false, place: None, is_missing: false }
-    }
-
-    fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
-        Self::custom(value::Error::unknown_field(if_name(field), expected))
-    }
-
-    fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
-        Self::custom(value::Error::unknown_variant(if_name(variant), expected))
     }
 
     fn missing_field(field: &'static str) -> Self {
@@ -397,6 +389,8 @@ impl<'de> MapAccess<'de> for Entries<'de> {
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Fault> {
         let (key, value) = self.value.take().expect("serde asks for a key first");
         let name = key.word().unwrap_or_default();
+        // A secret that has become a key has no value.
+        let name = if matches!(value.value, Value::Null) { if_name(name) } else { name };
         seed.deserialize(value).map_err(|fault| fault.under(name, value))
     }
 
@@ -421,7 +415,7 @@ impl<'de> EnumAccess<'de> for Variant<'de> {
         self,
         seed: V,
     ) -> Result<(V::Value, Self::Variant), Fault> {
-        let name = value::BorrowedStrDeserializer::new(self.name);
+        let name = serde::de::value::BorrowedStrDeserializer::new(self.name);
         Ok((seed.deserialize(name)?, Inside(self.value)))
     }
 }

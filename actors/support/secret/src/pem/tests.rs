@@ -39,7 +39,10 @@ fn a_file_that_has_passed_through_an_editor_or_a_variable_is_read_as_the_clean_o
     }
     let marked = format!("\u{feff}{clean}");
     let utf16: Vec<_> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert_eq!(Pem::parse(&utf16).unwrap().text(), clean);
+    let latin1 = [b"# Autorit\xe9\n", clean.as_bytes()].concat();
+    for bytes in [utf16, latin1] {
+        assert_eq!(Pem::parse(&bytes).unwrap().text(), clean);
+    }
 }
 
 #[test]
@@ -78,7 +81,7 @@ fn an_unusable_file_gets_an_error_that_names_the_cause() {
 #[test]
 fn the_content_of_a_file_is_no_path() {
     let key = section("PRIVATE KEY");
-    for content in [&key, &key.replace('\n', " "), BODY] {
+    for content in [&key, &key.replace('\n', " "), BODY, &BODY.replace('\n', "")] {
         assert_eq!(Pem::check_path(Path::new(content)), Err(PemError::NoPath));
     }
     assert_eq!(Pem::check_path(Path::new("/run/secrets/private key.pem")), Ok(()));

@@ -196,7 +196,7 @@ pub(super) const TABLE: &[Member] = &[
     Member {
         name: "umbel-sandboxes",
         folder: "actors/isolation/sandboxes",
-        ours: &["umbel-confine", "umbel-actors", "umbel-derive", "umbel-http"],
+        ours: &["umbel-confine", "umbel-actors", "umbel-derive", "umbel-http", "umbel-secret"],
         ours_in_tests: &["umbel-code"],
         others: None,
     },
