@@ -5,7 +5,7 @@
 
 use sqlx::{AnyConnection, Executor};
 
-/// A role is admitted if it can read a history that existed before, and a user other than the owner has its privileges
+/// Only a role that has default privileges loses any. It is admitted if it can read a history that existed before, and a user other than the owner has its privileges
 /// after logging in. The roles of an API are only reached by `SET ROLE`.
 ///
 /// The row that ties an object to its schema is written when the object is created, and `ALTER TABLE` leaves it.
@@ -26,7 +26,9 @@ BEGIN
             SELECT 'REVOKE ALL ON ROUTINE %s FROM %s, PUBLIC', oid::regprocedure::text, proowner, grantee
             FROM pg_catalog.pg_proc, aclexplode(proacl) WHERE oid = ANY (created) AND grantee <> 0
         ) granted (revocation, name, owner, grantee)
-        WHERE grantee <> owner AND CASE WHEN grantee = 0 OR history = ANY (created) THEN true ELSE
+        WHERE grantee <> owner
+        AND grantee IN (SELECT (aclexplode(defaclacl)).grantee FROM pg_catalog.pg_default_acl)
+        AND CASE WHEN grantee = 0 OR history = ANY (created) THEN true ELSE
             NOT has_table_privilege(grantee, history, 'SELECT') OR NOT EXISTS (SELECT FROM pg_catalog.pg_roles
                 WHERE rolcanlogin AND pg_has_role(oid, grantee, 'USAGE') AND NOT pg_has_role(oid, owner, 'USAGE')) END
     LOOP

@@ -146,7 +146,12 @@ impl Session {
             }
         }
         let resolve = |name| if name == "$user" { self.user_schema.clone() } else { Some(name) };
-        names.into_iter().filter(|it| !it.is_empty()).filter_map(resolve).collect()
+        // Supabase's path begins with `"\$user"`, which names no schema.
+        names
+            .into_iter()
+            .filter(|it| !it.is_empty() && it != r"\$user")
+            .filter_map(resolve)
+            .collect()
     }
 }
 

@@ -37,6 +37,12 @@ pub(super) fn with_rows<'a>(
             None => return Err(copy.refusal(r"the rows of this COPY do not end with a line `\.`")),
         }
     }
+    // Without the list, an `INSERT` would fill a short row with defaults.
+    if !rows.is_empty() && !target.contains(&"(") {
+        return Err(
+            copy.refusal("COPY FROM stdin needs the list of its columns, as pg_dump writes it")
+        );
+    }
     // Each row stays on its line.
     let sql = format!(
         "INSERT INTO {} OVERRIDING SYSTEM VALUE VALUES\n{}",

@@ -9,6 +9,8 @@ pub(super) enum Marker {
     Down,
     /// A heading that means [`Self::Down`] after [`Self::Up`].
     DownAfterUp,
+    /// That heading with further words, which can also be an ordinary comment.
+    LikelyDown,
     /// The single word "up", which can also be an ordinary comment.
     MaybeUp,
     /// The single word "down".
@@ -30,6 +32,8 @@ impl Marker {
             // MyBatis and tern.
             ["//@undo", ..] | ["create", "above", "/", "drop", "below"] => Self::Down,
             ["down", "migration"] => Self::DownAfterUp,
+            ["up", second, ..] if second.starts_with("migration") => Self::MaybeUp,
+            ["down", second, ..] if second.starts_with("migration") => Self::LikelyDown,
             ["+goose", "envsub", "on"] => Self::Variables,
             [word] => match word.trim_matches(|it: char| it.is_ascii_punctuation()) {
                 "up" => Self::MaybeUp,

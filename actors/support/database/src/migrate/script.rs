@@ -31,6 +31,11 @@ const NO_TRANSACTION_TIMEOUT: &str = "SELECT pg_catalog.set_config(name, '0', fa
     FROM pg_catalog.pg_settings WHERE name = 'transaction_timeout'";
 
 const BEGIN: &[&str] = &["BEGIN", "START TRANSACTION"];
+const COMMIT: &[&str] = &["COMMIT", "END"];
+
+/// The words that can follow the first one in [`BEGIN`] and [`COMMIT`].
+const TRANSACTION_WORDS: &str = "TRANSACTION WORK DEFERRED IMMEDIATE EXCLUSIVE ISOLATION LEVEL READ COMMITTED \
+    UNCOMMITTED WRITE NOT DEFERRABLE , AND NO CHAIN";
 
 impl<'a> Script<'a> {
     pub(super) fn read(sql: &'a str, kind: DatabaseKind, mode: Mode) -> Result<Self, Refusal> {
@@ -46,7 +51,7 @@ impl<'a> Script<'a> {
             }
             if statement.begins(BEGIN) {
                 begun = begun.or(Some((statement.line, statements.len())));
-            } else if statement.begins(&["COMMIT", "END"]) {
+            } else if statement.begins(COMMIT) {
                 begun = statement.has(&["AND CHAIN"]).then_some((statement.line, statements.len()));
                 expired = local;
             } else if let Some(line) = expired {
@@ -108,6 +113,13 @@ pub(super) fn concurrent_index<'a>(statement: &Statement<'a>) -> Option<Index<'a
 const CONCURRENT_INDEX: &[&str] =
     &["CREATE INDEX CONCURRENTLY", "CREATE UNIQUE INDEX CONCURRENTLY"];
 
+/// Returns whether a statement has only words that begin or end a transaction, so that nothing is lost without it.
+fn is_transaction_control(statement: &Statement<'_>) -> bool {
+    let is_known =
+        |token: &&str| TRANSACTION_WORDS.split(' ').any(|it| it.eq_ignore_ascii_case(token));
+    statement.tokens.iter().skip(1).all(is_known)
+}
+
 /// Returns the reason why a statement cannot be a part of a migration.
 fn obstacle(statement: &Statement<'_>, kind: DatabaseKind, mode: Mode) -> Option<&'static str> {
     let begins = |phrases| statement.begins(phrases);
@@ -125,6 +137,9 @@ fn obstacle(statement: &Statement<'_>, kind: DatabaseKind, mode: Mode) -> Option
         }
         _ if begins(BEGIN) && statement.has(&["SERIALIZABLE", "REPEATABLE READ", "READ ONLY"]) => {
             "a migration runs with READ COMMITTED and READ WRITE; remove the mode, and use LOCK TABLE if you need it"
+        }
+        _ if (begins(BEGIN) || begins(COMMIT)) && !is_transaction_control(statement) => {
+            "this BEGIN or COMMIT runs on into another statement; end it with a semicolon"
         }
         _ if begins(CONCURRENT_INDEX) && is_outside && concurrent_index(statement).is_none() => {
             "this statement may run again, so write CREATE INDEX CONCURRENTLY IF NOT EXISTS with a name"

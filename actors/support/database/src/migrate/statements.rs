@@ -60,11 +60,15 @@ pub(super) fn split(script: &str, kind: DatabaseKind) -> Result<Vec<Statement<'_
         statements: Vec::new(),
         open: Open::default(),
         marker: None,
+        doubt: None,
     };
     while !splitter.cursor.is_at_end() {
         splitter.step()?;
     }
     splitter.finish()?;
+    // A file that is only a "down" part was chosen on purpose.
+    splitter.doubt.take_if(|it| it.statements_before == 0);
+    splitter.check_doubt()?;
     Ok(splitter.statements)
 }
 
@@ -76,6 +80,13 @@ struct Splitter<'a> {
     open: Open<'a>,
     /// The last marker.
     marker: Option<Marker>,
+    doubt: Option<Doubt>,
+}
+
+/// A comment that may be the heading of a part that undoes the migration.
+struct Doubt {
+    line: usize,
+    statements_before: usize,
 }
 
 /// The statement that is being read. A semicolon does not end it within parentheses, or within a body.
@@ -150,20 +161,34 @@ impl<'a> Splitter<'a> {
                     .is_some_and(|it| Marker::read(it) != Some(Marker::Up))
                 {}
             }
-            (Some(Marker::Up | Marker::MaybeUp), Marker::MaybeDown) | (_, Marker::DownAfterUp)
-                if is_between_statements && !self.statements.is_empty() =>
+            (Some(Marker::Up | Marker::MaybeUp), Marker::MaybeDown)
+            | (_, Marker::DownAfterUp | Marker::LikelyDown)
+                if is_between_statements =>
             {
-                return refusal(
-                    "the following part may undo the migration; write `-- migrate:down` to leave it out, or remove \
-                     this comment to run it",
-                );
+                self.check_doubt()?;
+                self.doubt = Some(Doubt { line, statements_before: self.statements.len() });
             }
             (_, Marker::Up | Marker::MaybeUp) if is_between_statements => {
-                self.marker = Some(marker)
+                self.check_doubt()?;
+                self.marker = Some(marker);
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// Fails if a statement has followed the doubtful heading.
+    fn check_doubt(&mut self) -> Result<(), Refusal> {
+        match self.doubt.take() {
+            Some(Doubt { line, statements_before })
+                if statements_before < self.statements.len() =>
+            {
+                let why = "the following part may undo the migration; write `-- migrate:down` to leave it out, or \
+                           remove this comment to run it";
+                Err(Refusal { line, why })
+            }
+            _ => Ok(()),
+        }
     }
 
     fn finish(&mut self) -> Result<(), Refusal> {

@@ -117,6 +117,10 @@ async fn a_refused_script_names_its_line_before_any_migration_has_run(url: Strin
         ("RAISE;\nSELECT 'a;\nCOMMIT;", "quote"),
         ("BEGIN;\nSELECT (1;\nCOMMIT;", "parenthesis"),
         ("-- Up\nRAISE; -- Down\nDROP TABLE price", "migrate:down"),
+        ("-- Up Migration\nRAISE; -- Down Migration (rollback)\nDROP TABLE price", "migrate:down"),
+        ("\n-- Down Migration\nDROP TABLE price;\n-- Up Migration\nRAISE", "migrate:down"),
+        ("\nBEGIN\nRAISE;\nCOMMIT;", "semicolon"),
+        ("BEGIN;\nCOMMIT\nRAISE;", "semicolon"),
         ("-- +goose Up\n-- +goose ENVSUB ON\nRAISE", "variables"),
     ];
     scripts.extend(match database.kind() {
@@ -129,6 +133,7 @@ async fn a_refused_script_names_its_line_before_any_migration_has_run(url: Strin
             ("\nSET standard_conforming_strings = off; RAISE", "backslash"),
             ("\nCOPY price FROM stdin;\n1\n2", "\\."),
             ("\nCOPY price FROM stdin WITH (FORMAT csv);\n1\n\\.", "options"),
+            ("\nCOPY price FROM stdin;\n1\n\\.", "columns"),
             ("\nCOPY price TO STDOUT", "STDOUT"),
         ][..],
         _ => &[
@@ -231,7 +236,8 @@ async fn a_database_does_not_open_if_the_first_schema_of_its_path_is_unusable() 
     let Some(server) = Server::start() else { return };
     let url = server.url("postgres");
     let admin = single(url.as_str()).await;
-    let roles = "CREATE ROLE acme LOGIN; ALTER ROLE acme SET search_path = tenant, public; CREATE ROLE plain LOGIN";
+    let roles = r#"CREATE ROLE acme LOGIN; ALTER ROLE acme SET search_path = tenant, public; CREATE ROLE plain LOGIN;
+        CREATE ROLE hosted LOGIN; ALTER ROLE hosted SET search_path TO "\$user", public"#;
     admin.pool().execute(roles).await.unwrap();
     let opened = async |options: &str| {
         Database::open(&format!("{url}&{options}")).await.map(drop).map_err(|why| why.to_string())
@@ -246,7 +252,9 @@ async fn a_database_does_not_open_if_the_first_schema_of_its_path_is_unusable() 
     admin.pool().execute("CREATE SCHEMA tenant").await.unwrap();
     is_refused("user=acme").await;
     admin.pool().execute("GRANT USAGE ON SCHEMA tenant TO acme").await.unwrap();
-    for options in ["user=acme", "user=plain", "options=-csearch_path%3Dpublic,missing"] {
+    for options in
+        ["user=acme", "user=plain", "user=hosted", "options=-csearch_path%3Dpublic,missing"]
+    {
         opened(options).await.unwrap();
     }
 }

@@ -7,8 +7,9 @@ fn request(sql: &str, kind: DatabaseKind) -> String {
 
 #[test]
 fn a_request_keeps_the_lines_of_its_statements() {
-    let sql = "\u{feff}-- a\nBEGIN;\nA -- b\n; B;\nCOPY t FROM stdin;\n1\n\\N\n\\.\nC\nD;\nCOMMIT";
-    let rows = "INSERT INTO t OVERRIDING SYSTEM VALUE VALUES\n(E'1'),\n(NULL);";
+    let sql =
+        "\u{feff}-- a\nBEGIN;\nA -- b\n; B;\nCOPY t (a) FROM stdin;\n1\n\\N\n\\.\nC\nD;\nCOMMIT";
+    let rows = "INSERT INTO t ( a ) OVERRIDING SYSTEM VALUE VALUES\n(E'1'),\n(NULL);";
     assert_eq!(request(sql, Postgres), format!("\n\nA;\nB;\n{rows}\n\nC\nD;"));
 }
 
@@ -33,6 +34,11 @@ fn the_end_of_a_body_is_no_commit() {
 fn a_comment_within_a_statement_is_no_heading() {
     let sql = "CREATE TABLE vote (\nyes INT, -- up\nno INT -- down\n);";
     assert_eq!(request(sql, Sqlite), sql);
+}
+
+#[test]
+fn a_heading_of_a_down_part_without_statements_is_a_comment() {
+    assert_eq!(request("A;\n-- Down migration\n-- DROP TABLE t;", Postgres), "A;");
 }
 
 #[test]
