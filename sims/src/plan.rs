@@ -277,11 +277,12 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_of_the_store_but_a_restore_is_drawn_and_all_can_be_parsed_again() {
+    fn every_fault_of_the_store_but_a_restore_and_a_standby_is_drawn_and_all_can_be_parsed_again() {
         let (mut chance, mut names) = (Chance::new(1), BTreeSet::new());
         let drawn: Vec<_> = (0..200).map(|_| StoreFault::draw(&mut chance, 3)).collect();
         assert!(!drawn.iter().any(|it| matches!(it, StoreFault::Restored { .. })));
-        for fault in drawn.into_iter().chain([StoreFault::Restored { back_ms: 1 }]) {
+        let planned = [StoreFault::Restored { back_ms: 1 }, StoreFault::standby(0, 1)];
+        for fault in drawn.into_iter().chain(planned) {
             let plan = Plan::new().at(1, fault);
             let text = plan.to_string();
             assert_eq!(text.parse::<Plan>().unwrap(), plan);

@@ -45,6 +45,16 @@ pub enum StoreFault {
         /// The duration.
         ms: u64,
     },
+    /// One machine reaches a standby, so only its calls that write fail. This fault is never drawn.
+    /// [`StoreFault::standby`] creates it.
+    #[serde(rename = "store_standby")]
+    #[non_exhaustive]
+    Standby {
+        /// The machine.
+        node: usize,
+        /// The duration.
+        ms: u64,
+    },
     /// Half of the calls take effect, and then fail with an unknown outcome.
     #[serde(rename = "store_loses_answers")]
     LosesAnswers {
@@ -70,19 +80,29 @@ pub enum StoreFault {
 
 impl StoreFault {
     /// The names of the variants in JSON.
-    pub(crate) const NAMES: [&str; 7] = [
+    pub(crate) const NAMES: [&str; 8] = [
         "store_down",
         "store_read_only",
         "store_slow",
         "store_cut",
+        "store_standby",
         "store_loses_answers",
         "store_delays",
         "store_restored",
     ];
 
+    /// Returns the fault that lets one machine only read, for `ms` milliseconds.
+    #[must_use]
+    pub fn standby(node: usize, ms: u64) -> Self {
+        Self::Standby { node, ms }
+    }
+
     /// Returns the machine, if the fault names one.
     pub(crate) fn machine(&self) -> Option<usize> {
-        if let Self::Cut { node, .. } = self { Some(*node) } else { None }
+        match self {
+            Self::Cut { node, .. } | Self::Standby { node, .. } => Some(*node),
+            _ => None,
+        }
     }
 
     /// Returns the longest time in the fault.
@@ -105,13 +125,14 @@ impl StoreFault {
             Self::Down { ms }
             | Self::ReadOnly { ms }
             | Self::Cut { ms, .. }
+            | Self::Standby { ms, .. }
             | Self::LosesAnswers { ms }
             | Self::Restored { back_ms: ms } => vec![ms],
             Self::Slow { extra_ms: more, ms } | Self::Delays { by_ms: more, ms } => vec![ms, more],
         }
     }
 
-    /// Draws a fault of any kind but [`Restored`](Self::Restored), for a world of one or more machines.
+    /// Draws a fault of any kind but [`Standby`](Self::Standby) and [`Restored`](Self::Restored), for a world of one or more machines.
     pub(crate) fn draw(chance: &mut Chance, nodes: usize) -> Self {
         let mut up_to = |most: usize| 1 + chance.below(most) as u64;
         let (ms, extra_ms, by_ms) = (up_to(4_000), up_to(400), up_to(3_000));

@@ -1,4 +1,4 @@
-//! The scenario `lasting`: one node lacks its store or a link for half a minute, and each ready node must serve meanwhile.
+//! The scenario `lasting`: one node cannot write or lacks a link for half a minute, and each ready node must serve meanwhile.
 
 mod actors;
 mod books;
@@ -39,6 +39,9 @@ const LASTS_MS: u64 = 32_000;
 /// Time from the beginning of the fault after which each ready node must serve.
 const HEALS_MS: u64 = 15_000;
 
+/// The period of a store that comes and goes, and the time for which it is down in each.
+const FLAPS_MS: (u64, u64) = (6_000, 4_500);
+
 /// The deadline of a call, and the pause after it.
 const CALL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(500));
 
@@ -50,7 +53,32 @@ struct Story {
     is_outage: bool,
 }
 
+/// The way in which the store fails, for one node or for all.
+#[derive(Clone, Copy, PartialEq)]
+enum Trouble {
+    Down,
+    ReadOnly,
+    Flapping,
+}
+
+impl Trouble {
+    /// Returns the faults for one node, or with `None` for all.
+    fn plan(self, at_ms: u64, node: Option<usize>) -> Plan {
+        let down = |ms| node.map_or(StoreFault::Down { ms }, |node| StoreFault::Cut { node, ms });
+        let ms = LASTS_MS;
+        match (self, node) {
+            (Self::Down, _) => Plan::new().at(at_ms, down(ms)),
+            (Self::ReadOnly, Some(node)) => Plan::new().at(at_ms, StoreFault::standby(node, ms)),
+            (Self::ReadOnly, None) => Plan::new().at(at_ms, StoreFault::ReadOnly { ms }),
+            (Self::Flapping, _) => (at_ms..at_ms + ms)
+                .step_by(FLAPS_MS.0 as usize)
+                .fold(Plan::new(), |plan, at_ms| plan.at(at_ms, down(FLAPS_MS.1))),
+        }
+    }
+}
+
 /// Returns a world with one fault, which half of the seed modulo 6 selects. Odd seeds have a shared log.
+/// The trouble of the store changes after each twelve seeds.
 pub(super) fn world(seed: u64) -> World {
     let mut chance = Chance::new(seed);
     let (at_ms, ms) = (FAULT_MS + chance.below(1_000) as u64, LASTS_MS);
@@ -59,8 +87,9 @@ pub(super) fn world(seed: u64) -> World {
     let first = chance.below(NODES - 1);
     let peer = |number: usize| (node + 1 + (first + number) % (NODES - 1)) % NODES;
     let pair = |a, b| NetworkFault::PairCut { a, b, ms };
+    let trouble = [Trouble::Down, Trouble::ReadOnly, Trouble::Flapping][(seed / 12 % 3) as usize];
     let plan = match seed / 2 % 6 {
-        0 => Plan::new().at(at_ms, StoreFault::Cut { node, ms }),
+        0 => trouble.plan(at_ms, Some(node)),
         1 => Plan::new().at(at_ms, pair(node, peer(0))),
         2 => Plan::new().at(at_ms, pair(0, 1 + first)),
         3 => Plan::new().at(at_ms, NetworkFault::OneWayCut { from: node, to: peer(0), ms }),
@@ -68,10 +97,12 @@ pub(super) fn world(seed: u64) -> World {
         4 => (0..NODES)
             .filter(|it| *it != node && *it != usize::from(node == 0))
             .fold(Plan::new(), |plan, other| plan.at(at_ms, pair(node, other))),
-        _ => Plan::new().at(at_ms, StoreFault::Down { ms }),
+        _ => trouble.plan(at_ms, None),
     };
     let story = Story { has_voters: seed.is_multiple_of(2), is_outage: seed / 2 % 6 == 5 };
-    let judged = Duration::from_millis(at_ms + HEALS_MS)..Duration::from_millis(at_ms + ms);
+    let flaps = trouble == Trouble::Flapping && matches!(seed / 2 % 6, 0 | 5);
+    let heals_ms = if flaps { HEALS_MS + FLAPS_MS.0 } else { HEALS_MS };
+    let judged = Duration::from_millis(at_ms + heals_ms)..Duration::from_millis(at_ms + ms);
     let mut world = World::new(seed)
         .named(NAME)
         .nodes(NODES, move |host| start(host, story))

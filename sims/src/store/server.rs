@@ -136,6 +136,7 @@ impl Server {
             | StoreFault::ReadOnly { ms }
             | StoreFault::Slow { ms, .. }
             | StoreFault::Cut { ms, .. }
+            | StoreFault::Standby { ms, .. }
             | StoreFault::LosesAnswers { ms }
             | StoreFault::Delays { ms, .. } => {
                 self.faults.push((fault.clone(), now + Duration::from_millis(ms)));
@@ -256,13 +257,16 @@ impl Server {
     }
 
     pub(crate) fn refusal(&self, machine: usize, access: Access) -> Option<Refusal> {
-        if self.has(|it| it.machine() == Some(machine)) {
+        let is_read_only = |fault: &StoreFault| match *fault {
+            StoreFault::ReadOnly { .. } => true,
+            StoreFault::Standby { node, .. } => node == machine,
+            _ => false,
+        };
+        if self.has(|it| matches!(*it, StoreFault::Cut { node, .. } if node == machine)) {
             Some(Refusal::Cut)
         } else if self.has(|it| matches!(it, StoreFault::Down { .. })) {
             Some(Refusal::Down)
-        } else if access == Access::Write
-            && self.has(|it| matches!(it, StoreFault::ReadOnly { .. }))
-        {
+        } else if access == Access::Write && self.has(is_read_only) {
             Some(Refusal::ReadOnly)
         } else {
             None

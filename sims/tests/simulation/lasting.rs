@@ -13,12 +13,24 @@ type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 #[test]
 fn while_a_store_or_a_link_is_missing_each_ready_node_serves_all_keys() {
+    // Each seed takes seconds. The first one here has a missing link, and 36 have all faults with both logs.
+    (3..).take(umbel_testkit::size(1, 36)).for_each(holds);
+}
+
+#[test]
+fn while_a_node_can_only_read_each_ready_node_serves_all_keys() {
+    holds(13);
+}
+
+#[test]
+fn while_the_store_of_a_node_comes_and_goes_each_ready_node_serves_all_keys() {
+    holds(24);
+}
+
+fn holds(seed: u64) {
     let scenario = Scenario::named("lasting").expect("it is in the list");
-    // Each seed takes seconds. The first one here has a missing link, and twelve have all faults with both logs.
-    for seed in (3..).take(umbel_testkit::size(1, 24)) {
-        let outcome = scenario.run_once(seed, &Options::default());
-        assert!(outcome.ok, "{outcome}");
-    }
+    let outcome = scenario.run_once(seed, &Options::default());
+    assert!(outcome.ok, "{outcome}");
 }
 
 /// The starts and the drops of all [`Poller`]s.

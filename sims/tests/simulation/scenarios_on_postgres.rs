@@ -36,7 +36,7 @@ fn durable_actors_fail_over_in_time() {
 
 #[test]
 fn ready_nodes_serve_during_a_lasting_fault() {
-    holds("lasting", 24);
+    holds("lasting", 36);
 }
 
 #[test]

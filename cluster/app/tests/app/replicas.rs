@@ -4,6 +4,7 @@
 mod addresses;
 mod platform;
 mod program;
+mod read_only;
 mod trial;
 
 use std::path::Path;

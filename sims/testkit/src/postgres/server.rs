@@ -170,6 +170,31 @@ impl Server {
         panic!("PostgreSQL does not start: {log:?}");
     }
 
+    /// Starts an asynchronous streaming standby of this server, and waits until it accepts queries.
+    pub fn start_standby(&mut self) -> Self {
+        self.recover();
+        let directory = TempDir::new().unwrap();
+        self.chown(directory.path());
+        let (binaries, user) = (self.binaries.clone(), self.user);
+        let mut standby =
+            Self { binaries, user, directory, port: None, is_durable: false, process: None };
+        let backup = standby
+            .command("pg_basebackup")
+            .args(["--write-recovery-conf", "--no-sync", "--checkpoint=fast"])
+            .args(["--dbname", self.url("postgres").as_str(), "--pgdata"])
+            .arg(standby.data())
+            .output()
+            .unwrap();
+        assert!(backup.status.success(), "{backup:?}");
+        standby.recover();
+        standby
+    }
+
+    /// Returns the directory of the server's socket.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
     /// Restarts the server as a replica of a primary that does not exist.
     pub fn become_a_replica(&mut self) {
         self.stop();
@@ -223,7 +248,8 @@ impl Server {
         }
     }
 
-    fn data(&self) -> PathBuf {
+    /// Returns the server's data directory.
+    pub fn data(&self) -> PathBuf {
         self.directory.path().join("data")
     }
 

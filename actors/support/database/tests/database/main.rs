@@ -5,6 +5,7 @@ mod hosts;
 mod native;
 mod outside;
 mod pgbouncer;
+mod pools;
 mod prepared;
 mod processes;
 mod rebuild;

@@ -27,7 +27,7 @@ async fn each_renewal_has_one_key_through_an_upgrade_a_rollback_an_abort_and_a_f
     if let Some(settings) = Settings::of_this_process() {
         return node::run(settings).await.unwrap();
     }
-    let Some(primary) = Postgres::start().await else { return };
+    let Some(mut primary) = Postgres::start().await else { return };
     let standby = primary.start_standby().await;
     let bank = Bank::start();
     let mut nodes = Processes::start(primary.url_with(&standby), bank.socket()).await;

@@ -68,6 +68,17 @@ impl Nodes {
         history.dedup();
         history
     }
+
+    /// Repeats phases, each with the nodes that lack their store and its seconds. Returns what `run` does.
+    fn repeat(&mut self, times: usize, phases: &[(&[usize], u32)]) -> Vec<Vec<usize>> {
+        let mut history = Vec::new();
+        for (without_store, seconds) in phases.repeat(times) {
+            self.without_store = without_store.to_vec();
+            history.extend(self.run(seconds));
+        }
+        history.dedup();
+        history
+    }
 }
 
 const NONE: Vec<usize> = Vec::new();
@@ -95,7 +106,41 @@ fn an_outage_of_all_moves_nothing_also_if_it_begins_and_ends_at_different_times(
 }
 
 #[test]
-fn a_defect_that_comes_and_goes_changes_the_verdict_at_most_once() {
+fn a_node_whose_store_comes_and_goes_gives_way_once_and_returns_after_the_repair() {
+    for (down, up, cycles) in [(4, 2, 2), (2, 4, 4), (1, 1, 7), (5, 8, 2)] {
+        let mut nodes = Nodes::new(2);
+        nodes.run(1);
+        let phases = [(&[1][..], down), (&[], up)];
+        assert_eq!(nodes.repeat(cycles, &phases), [NONE, vec![1]], "{down} s down, {up} s up");
+        assert_eq!(nodes.repeat(20, &phases), [[1]]);
+        assert_eq!(nodes.cluster.loads(), [16, 0]);
+        assert_eq!(nodes.run(30), [vec![1], NONE]);
+        assert_eq!(nodes.cluster.loads(), [8, 8]);
+    }
+}
+
+#[test]
+fn rare_failures_of_a_store_do_not_add_up() {
+    for (down, up) in [(1, 10), (5, 50)] {
+        assert_eq!(Nodes::new(3).repeat(20, &[(&[], up), (&[1], down)]), [NONE]);
+    }
+}
+
+#[test]
+fn a_store_that_comes_and_goes_for_all_moves_nothing_also_if_one_node_always_lacks_it_longer() {
+    for up in [1, 5, 30] {
+        let phases = [(&[][..], up), (&[2], 3), (&[0, 1, 2], 1), (&[2], 2)];
+        assert_eq!(Nodes::new(3).repeat(20, &phases), [NONE], "{up} s up");
+    }
+}
+
+#[test]
+fn nodes_that_lack_their_stores_in_turn_do_not_give_way() {
+    assert_eq!(Nodes::new(3).repeat(20, &[(&[0], 3), (&[1], 3), (&[2], 3)]), [NONE]);
+}
+
+#[test]
+fn a_link_that_comes_and_goes_changes_the_verdict_at_most_once() {
     let mut nodes = Nodes::new(3);
     for (down, expected) in [(5, NONE), (7, vec![2]), (1, vec![2])] {
         for _ in 0..5 {

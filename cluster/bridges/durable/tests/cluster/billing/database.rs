@@ -1,14 +1,10 @@
 //! A PostgreSQL server as a primary or a streaming standby, and the billing's rows in it.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
 
 use umbel::database::sqlx::{Executor, Row};
 use umbel::database::{Database, DatabaseOptions};
-use umbel_testkit::postgres::{Server, binaries};
+use umbel_testkit::postgres::Server;
 use umbel_testkit::until;
 
 use super::LIMIT;
@@ -36,23 +32,9 @@ impl Postgres {
         Self { database: Database::open_with(options).await.unwrap(), server }
     }
 
-    /// Starts an asynchronous standby: another server, whose files a base backup of this one replaces.
-    pub(super) async fn start_standby(&self) -> Self {
-        let mut standby = Self::start().await.unwrap();
-        let data = standby.query("SHOW data_directory").await.remove(0);
-        let owner = fs::metadata(&data).unwrap();
-        standby.server.stop();
-        fs::remove_dir_all(&data).unwrap();
-        let backup = Command::new(binaries().unwrap().join("pg_basebackup"))
-            .args(["--write-recovery-conf", "--no-sync", "--checkpoint=fast", "--pgdata", &data])
-            .args(["--dbname", self.server.url("postgres").as_str()])
-            .uid(owner.uid())
-            .gid(owner.gid())
-            .output()
-            .unwrap();
-        assert!(backup.status.success(), "{backup:?}");
-        standby.server.start_process();
-        Self::connect(standby.server).await
+    /// Starts an asynchronous standby.
+    pub(super) async fn start_standby(&mut self) -> Self {
+        Self::connect(self.server.start_standby()).await
     }
 
     /// Returns a URL that names both servers.
