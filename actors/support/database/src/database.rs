@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use sqlx::pool::PoolConnection;
-use sqlx::{Any, AnyConnection, AnyPool, PgPool, Pool};
+use sqlx::{Any, AnyConnection, AnyPool, Pool};
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -22,6 +22,7 @@ use crate::options::{DatabaseOptions, millis};
 use crate::pool::{DONE_WITHIN, Shared};
 use crate::pools::{Pools, in_use};
 use crate::session::check_pooler;
+use crate::timeouts;
 use crate::transaction::Transaction;
 use crate::url::{Access, DatabaseKind, DatabaseUrl};
 
@@ -33,7 +34,7 @@ use crate::url::{Access, DatabaseKind, DatabaseUrl};
 #[derive(Clone)]
 pub struct Database {
     options: Arc<DatabaseOptions>,
-    pools: Arc<Pools>,
+    pub(crate) pools: Arc<Pools>,
     /// True if a pooler is between the driver and the server.
     pub(crate) is_pooled: bool,
     /// The permit to write, of which there is one: SQLite allows a single writer at a time.
@@ -84,18 +85,6 @@ pub enum AcquireError {
     /// The database refused the connection or the transaction.
     #[error("the database refused the request: {0}")]
     Refused(#[source] sqlx::Error),
-}
-
-impl AcquireError {
-    /// Returns the error for a caller that waited for `waited` and got no connection.
-    pub(crate) fn timeout(pool: &Pool<impl Driver>, waited: Duration) -> Self {
-        let connections = pool.options().get_max_connections();
-        if in_use(pool) >= connections {
-            Self::Exhausted { connections, waited }
-        } else {
-            Self::NoAnswer { waited }
-        }
-    }
 }
 
 /// Error returned when connections are still in use after the timeout of [`Database::close`]. The
@@ -152,6 +141,9 @@ impl Database {
             }
             let pools = Pools::new(&options, reached.connect.clone(), shared).map_err(refused)?;
             let is_pooled = reached.is_pooled;
+            if url.kind() == DatabaseKind::Postgres {
+                timeouts::explain(options.clone(), &pools);
+            }
             failover::start(options.clone(), &pools, reached).await;
             tracing::debug!(url = %url, connections = options.connections_max, "opened a database");
             let (write_permits, unanswered) = (Arc::new(Semaphore::new(1)), Arc::default());
@@ -203,10 +195,6 @@ impl Database {
     /// print its `connect_options`: they contain the password.
     pub fn pool(&self) -> &AnyPool {
         &self.pools.any
-    }
-
-    pub(crate) fn native_pool(&self) -> Option<&PgPool> {
-        self.pools.native()
     }
 
     /// Returns `DATABASE.SCHEMA` for the schema of PostgreSQL that [`Self::migrate`] has last used.
@@ -337,7 +325,7 @@ impl Database {
     pub async fn close(&self) -> Result<(), CloseError> {
         let waited = self.options.close_within;
         timeout(waited, self.pools.close()).await.map_err(|_| {
-            let in_use = in_use(self.pool()) + self.native_pool().map_or(0, in_use);
+            let in_use = in_use(self.pool()) + self.pools.native().map_or(0, in_use);
             CloseError { in_use, waited }
         })
     }
@@ -352,11 +340,22 @@ impl Database {
         self.unanswered.load(Ordering::Relaxed)
     }
 
+    /// Returns the error for a caller that waited for `waited` and got no connection.
+    pub(crate) fn timeout_error(&self, pool: &Pool<impl Driver>, waited: Duration) -> AcquireError {
+        self.pools.timed_out.notify_one();
+        let connections = pool.options().get_max_connections();
+        if in_use(pool) >= connections {
+            AcquireError::Exhausted { connections, waited }
+        } else {
+            AcquireError::NoAnswer { waited }
+        }
+    }
+
     pub(crate) fn acquire_error(&self, pool: &Pool<impl Driver>, why: sqlx::Error) -> AcquireError {
         match driver_error::of_connection(why) {
             sqlx::Error::PoolClosed => AcquireError::Closed,
             sqlx::Error::PoolTimedOut => {
-                AcquireError::timeout(pool, pool.options().get_acquire_timeout())
+                self.timeout_error(pool, pool.options().get_acquire_timeout())
             }
             why if driver_error::is_locked(&why) => AcquireError::Locked,
             why if driver_error::is_broken(&why) => AcquireError::Unreachable(why),

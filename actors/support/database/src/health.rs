@@ -3,12 +3,14 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use sqlx::{Any, AnyConnection, Connection, Executor};
+use futures_util::future::try_join;
+use sqlx::{Any, AnyConnection, Connection, Executor, Pool};
 use thiserror::Error;
 use tokio::time::{Instant, timeout, timeout_at};
 use umbel_derive::DebugAsDisplay;
 
 use crate::database::{AcquireError, Database};
+use crate::driver::Driver;
 use crate::driver_error;
 use crate::open::probe_query;
 use crate::pool::check_writable;
@@ -21,7 +23,7 @@ use crate::url::DatabaseKind;
 pub struct Health {
     /// Duration of the check, including the wait for a connection.
     pub took: Duration,
-    /// Number of open connections.
+    /// Number of open connections, with those of the [native pool](Database::postgres).
     pub connections: u32,
     /// Number of open connections that are not in use.
     pub idle: u32,
@@ -49,44 +51,61 @@ pub enum HealthError {
 }
 
 impl Database {
-    /// Checks the health of the database with a small query. Returns within
+    /// Checks the health of the database with a small query on each pool that the program uses. Returns within
     /// [`health_within`](crate::DatabaseOptions::health_within).
     ///
-    /// The query only reads. On SQLite it therefore succeeds while another connection writes, and
-    /// fails if the file cannot be read.
+    /// The query only reads, so a read-only replica is healthy. On SQLite it succeeds while another
+    /// connection writes, and fails if the file cannot be read.
     ///
-    /// The check also fails if the pool stays full. For readiness, use [`ping`](Self::ping).
+    /// The check also fails if a pool stays full. For readiness, use [`ping`](Self::ping).
     pub async fn health(&self) -> Result<Health, HealthError> {
         let began = Instant::now();
-        let waited = self.options().health_within;
-        let deadline = began + waited;
-        let mut connection = match timeout_at(deadline, self.lend()).await {
-            Ok(connection) => connection.map_err(HealthError::Acquire)?,
-            Err(_) => return Err(HealthError::Acquire(AcquireError::timeout(self.pool(), waited))),
+        let native = self.pools.native();
+        let of_native = async {
+            let Some(pool) = native else { return Ok(()) };
+            self.check(pool).await
         };
-        match timeout_at(deadline, connection.fetch_one(probe_query(self.kind()))).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(why)) => return Err(HealthError::Unwell(why)),
-            Err(_) => return Err(HealthError::NoAnswer { waited }),
-        }
-        drop(connection);
+        try_join(self.check(self.pool()), of_native).await?;
+        let idle = self.pool().num_idle() + native.map_or(0, Pool::num_idle);
         Ok(Health {
             took: began.elapsed(),
-            connections: self.pool().size(),
-            idle: u32::try_from(self.pool().num_idle()).unwrap_or(u32::MAX),
+            connections: self.pool().size() + native.map_or(0, Pool::size),
+            idle: u32::try_from(idle).unwrap_or(u32::MAX),
             unanswered: self.unanswered(),
         })
     }
 
-    /// Checks whether the database responds, within [`health_within`](crate::DatabaseOptions::health_within).
+    /// Checks whether the database responds to each pool that the program uses, within
+    /// [`health_within`](crate::DatabaseOptions::health_within).
     ///
     /// Unlike [`health`](Self::health), it accepts a full pool. It then asks PostgreSQL on one extra
     /// connection, and closes it again. SQLite with a full pool passes without a query.
     pub async fn ping(&self) -> Result<(), HealthError> {
+        let of_native = async {
+            let Some(pool) = self.pools.native() else { return Ok(()) };
+            self.ping_pool(pool).await
+        };
+        try_join(self.ping_pool(self.pool()), of_native).await.map(drop)
+    }
+
+    /// Runs the query on a connection of one pool.
+    async fn check<D: Driver>(&self, pool: &Pool<D>) -> Result<(), HealthError> {
+        let waited = self.options().health_within;
+        let deadline = Instant::now() + waited;
+        let (mut connection, _) = match timeout_at(deadline, self.lend_with(pool, None)).await {
+            Ok(lent) => lent.map_err(HealthError::Acquire)?,
+            Err(_) => return Err(HealthError::Acquire(self.timeout_error(pool, waited))),
+        };
+        let answer =
+            timeout_at(deadline, D::texts(&mut connection, probe_query(self.kind()))).await;
+        answer.map_err(|_| HealthError::NoAnswer { waited })?.map(drop).map_err(HealthError::Unwell)
+    }
+
+    async fn ping_pool(&self, pool: &Pool<impl Driver>) -> Result<(), HealthError> {
         let waited = self.options().health_within;
         let began = Instant::now();
-        if let Some(health) = self.health_unless_full().await {
-            return health.map(drop);
+        if let Some(checked) = self.check_unless_full(pool).await {
+            return checked;
         }
         if self.kind() == DatabaseKind::Sqlite {
             return Ok(());
@@ -96,13 +115,13 @@ impl Database {
     }
 
     /// Returns `None` soon after the pool is full, which leaves time for another check.
-    async fn health_unless_full(&self) -> Option<Result<Health, HealthError>> {
-        let mut health = pin!(self.health());
+    async fn check_unless_full(&self, pool: &Pool<impl Driver>) -> Option<Result<(), HealthError>> {
+        let mut check = pin!(self.check(pool));
         loop {
-            match timeout(self.options().health_within / 20, &mut health).await {
+            match timeout(self.options().health_within / 20, &mut check).await {
                 Ok(Err(HealthError::Acquire(AcquireError::Exhausted { .. }))) => return None,
-                Ok(health) => return Some(health),
-                Err(_) if in_use(self.pool()) >= self.options().connections_max => return None,
+                Ok(checked) => return Some(checked),
+                Err(_) if in_use(pool) >= self.options().connections_max => return None,
                 Err(_) => {}
             }
         }

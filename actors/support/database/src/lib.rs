@@ -133,6 +133,7 @@ mod privileges;
 mod server_error;
 mod session;
 mod statements;
+mod timeouts;
 mod transaction;
 mod tunnel;
 mod url;

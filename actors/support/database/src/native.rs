@@ -32,12 +32,12 @@ impl Database {
     ///
     /// That driver has a second pool, with the same options and guarantees. It opens up to
     /// [`connections_max`](crate::DatabaseOptions::connections_max) further connections when they are needed,
-    /// and closes with the database.
+    /// and closes with the database. From this call on, [`health`](Self::health) and [`ping`](Self::ping) check it too.
     ///
     /// # Errors
     /// Returns [`sqlx::Error::Configuration`] on SQLite.
     pub fn postgres(&self) -> Result<PgDatabase, sqlx::Error> {
-        let Some(pool) = self.native_pool() else {
+        let Some(pool) = self.pools.use_native() else {
             let why = format!("{} is no PostgreSQL database; use a postgres:// URL", self.url());
             return Err(sqlx::Error::Configuration(why.into()));
         };

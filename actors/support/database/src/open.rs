@@ -290,8 +290,8 @@ async fn check_role(role: Role, connection: &mut AnyConnection) -> Result<(), sq
 /// Returns a small query that checks whether the database responds. On SQLite it reads the file.
 pub(crate) fn probe_query(kind: DatabaseKind) -> &'static str {
     match kind {
-        DatabaseKind::Sqlite => "SELECT COUNT(*) FROM sqlite_schema",
-        DatabaseKind::Postgres => "SELECT 1",
+        DatabaseKind::Sqlite => "SELECT CAST(COUNT(*) AS TEXT) FROM sqlite_schema",
+        DatabaseKind::Postgres => "SELECT '1'",
     }
 }
 

@@ -1,10 +1,12 @@
 //! The pools of one database.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use sqlx::any::AnyConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AnyPool, PgPool, Pool};
+use tokio::sync::Notify;
 
 use crate::freshness::Freshness;
 use crate::options::DatabaseOptions;
@@ -16,6 +18,10 @@ pub(crate) struct Pools {
     pub(crate) any: AnyPool,
     /// `None` on SQLite, and if there is a parent.
     native: Option<PgPool>,
+    /// True once the program has asked for the native pool.
+    is_native_used: AtomicBool,
+    /// Notified when a caller of any of the database's pools has waited in vain for a connection.
+    pub(crate) timed_out: Arc<Notify>,
     pub(crate) shared: Arc<Shared>,
     /// The pools of [`Self::add`].
     further: Mutex<Vec<Weak<Self>>>,
@@ -38,7 +44,15 @@ impl Pools {
             any = pool::watch_sqlite_schema(any);
         }
         let any = any.connect_lazy_with(connect);
-        Ok(Arc::new(Self { any, native, shared, further: Mutex::default(), parent: None }))
+        Ok(Arc::new(Self {
+            any,
+            native,
+            is_native_used: AtomicBool::new(false),
+            timed_out: Arc::default(),
+            shared,
+            further: Mutex::default(),
+            parent: None,
+        }))
     }
 
     /// Adds a pool for Umbel's own statements. Their columns never change, so it does not watch the schema.
@@ -51,6 +65,8 @@ impl Pools {
         let added = Arc::new(Self {
             any: pool::options(options, shared.clone()).connect_lazy_with(connect),
             native: None,
+            is_native_used: AtomicBool::new(false),
+            timed_out: self.timed_out.clone(),
             shared,
             further: Mutex::default(),
             parent: Some(self.clone()),
@@ -60,9 +76,20 @@ impl Pools {
         added
     }
 
-    /// Returns the pool of the native driver, or `None` on SQLite.
+    /// Returns the pool of the native driver for the program, or `None` on SQLite.
+    pub(crate) fn use_native(&self) -> Option<&PgPool> {
+        self.root().is_native_used.store(true, Ordering::Relaxed);
+        self.native()
+    }
+
+    /// Returns the pool of the native driver, if the program uses it.
     pub(crate) fn native(&self) -> Option<&PgPool> {
-        self.native.as_ref().or_else(|| self.parent.as_ref()?.native())
+        let root = self.root();
+        root.native.as_ref().filter(|_| root.is_native_used.load(Ordering::Relaxed))
+    }
+
+    fn root(&self) -> &Self {
+        self.parent.as_deref().map_or(self, Self::root)
     }
 
     fn further(&self) -> Vec<Arc<Self>> {

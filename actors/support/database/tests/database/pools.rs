@@ -5,7 +5,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tempfile::NamedTempFile;
 use umbel_database::sqlx::Executor;
 use umbel_database::{Database, DatabaseOptions};
@@ -13,43 +12,20 @@ use umbel_testkit::log::Warnings;
 use umbel_testkit::postgres::Server;
 use umbel_testkit::until;
 
+use crate::support::access::Authority;
+
 const LONG: Duration = Duration::from_secs(60);
 
-/// A new authority, and its certificates for the server and for the role `clerk`, each with its key.
-struct Certificates {
-    authority: String,
-    server: (String, String),
-    client: (String, String),
-}
-
-impl Certificates {
-    fn new() -> Self {
-        let mut authority = CertificateParams::default();
-        authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let authority =
-            CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
-        let issue = |name: &str| {
-            let key = KeyPair::generate().unwrap();
-            let mut facts = CertificateParams::new([name.to_owned()]).unwrap();
-            facts.distinguished_name.push(DnType::CommonName, name);
-            (facts.signed_by(&key, &authority).unwrap().pem(), key.serialize_pem())
-        };
-        Self { authority: authority.pem(), server: issue("localhost"), client: issue("clerk") }
+/// Writes the files of a new authority, with certificates for the server and for the role `clerk`.
+fn renew_certificates(folder: &Path) {
+    let authority = Authority::new();
+    fs::write(folder.join("authority.crt"), authority.pem()).unwrap();
+    for (file, name) in [("server", "localhost"), ("client", "clerk")] {
+        let (certificate, key) = authority.issue(name);
+        fs::write(folder.join(format!("{file}.crt")), certificate).unwrap();
+        fs::write(folder.join(format!("{file}.key")), key).unwrap();
     }
-
-    /// Writes the files of both sides.
-    fn install(&self, folder: &Path) {
-        for (name, text) in [
-            ("authority.crt", &self.authority),
-            ("server.crt", &self.server.0),
-            ("server.key", &self.server.1),
-            ("client.crt", &self.client.0),
-            ("client.key", &self.client.1),
-        ] {
-            fs::write(folder.join(name), text).unwrap();
-        }
-        fs::set_permissions(folder.join("client.key"), PermissionsExt::from_mode(0o600)).unwrap();
-    }
+    fs::set_permissions(folder.join("client.key"), PermissionsExt::from_mode(0o600)).unwrap();
 }
 
 async fn admin(server: &Server, sql: &'static str) {
@@ -65,22 +41,14 @@ fn options_of_clerk(server: &Server) -> DatabaseOptions {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_pools_connect_after_the_renewal_of_all_certificates_and_of_the_password_file() {
-    let Some(passwords) = std::env::var_os("TEST_PASSWORDS") else {
-        let passwords = NamedTempFile::new().unwrap();
-        let variables = ["PGPASSFILE", "TEST_PASSWORDS"].map(|name| (name, passwords.path()));
-        let mut child = umbel_testkit::this_test();
-        let child = child.envs(variables).env_remove("PGPASSWORD").output().unwrap();
-        let report = String::from_utf8_lossy(&child.stdout);
-        return assert!(report.contains("test result: ok. 1 passed;"), "{report}");
-    };
-    let first = Certificates::new();
-    let Some(mut server) = Server::start_with_tls(&first.server.0, &first.server.1) else { return };
+    let Some(mut server) = Authority::new().server() else { return };
+    let passwords = NamedTempFile::new().unwrap();
     let data = server.data();
     admin(&server, "CREATE ROLE clerk LOGIN PASSWORD 'first'").await;
     admin(&server, "ALTER SYSTEM SET ssl_ca_file = 'authority.crt'").await;
     let rules = "local all all trust\nhostssl all all all scram-sha-256 clientcert=verify-full\n";
     fs::write(data.join("pg_hba.conf"), rules).unwrap();
-    first.install(&data);
+    renew_certificates(&data);
     fs::write(&passwords, "*:*:*:clerk:first\n").unwrap();
     server.stop();
     server.start_process();
@@ -88,7 +56,8 @@ async fn both_pools_connect_after_the_renewal_of_all_certificates_and_of_the_pas
     let (port, files) = (server.url_by_tcp("localhost").port().unwrap(), data.display());
     let url = format!(
         "postgres://clerk@localhost:{port}/postgres?sslmode=verify-full&sslrootcert={files}/authority.crt\
-         &sslcert={files}/client.crt&sslkey={files}/client.key"
+         &sslcert={files}/client.crt&sslkey={files}/client.key&passfile={}",
+        passwords.path().display()
     );
     let database = Database::open(&url).await.unwrap();
     // A program may keep only the pool.
@@ -101,7 +70,7 @@ async fn both_pools_connect_after_the_renewal_of_all_certificates_and_of_the_pas
 
     admin(&server, "ALTER ROLE clerk PASSWORD 'second'").await;
     fs::write(&passwords, "*:*:*:clerk:second\n").unwrap();
-    Certificates::new().install(&data);
+    renew_certificates(&data);
     server.stop();
     server.start_process();
     until(LONG, "both pools connect again", &both_answer).await;
