@@ -182,6 +182,10 @@ impl Store for SimStore {
         self.call(("survey", Access::Read), move |it| Ok(it.tables().survey(now)))
     }
 
+    fn check_writable(&self) -> Stored<'_, ()> {
+        self.call(("check", Access::Check), |_| Ok(()))
+    }
+
     fn dedicated(&self) -> Option<Box<dyn Store>> {
         Some(Box::new(self.clone()))
     }

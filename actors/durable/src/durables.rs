@@ -65,7 +65,11 @@ impl Durables {
         if let Some(traces) = system.traces() {
             store.set_traces(traces);
         }
-        let shared = Arc::new(Shared::new(system, Arc::new(store), cluster));
+        let store = Arc::new(store);
+        if let Some(cluster) = &cluster {
+            cluster.watch_store(store.clone());
+        }
+        let shared = Arc::new(Shared::new(system, store, cluster));
         survey::start(&shared);
         Ok(Self { kinds: Kinds::new(shared.clone()).into(), shared })
     }

@@ -57,6 +57,9 @@ pub trait Cluster: HintTopics + 'static {
     /// Returns the shards of a kind that this node has by the cluster's newest decisions. Waits while it cannot learn those.
     fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>>;
 
+    /// Lets this node give way while only other nodes can write to its store, also if it runs no kind.
+    fn watch_store(&self, store: Arc<dyn Store>);
+
     /// Begins to compare a store with that of the holders of a kind, in the background. A second call does nothing.
     fn compare_store(&self, kind: &'static str, store: Arc<dyn Store>);
 

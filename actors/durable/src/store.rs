@@ -42,6 +42,9 @@ pub use crate::rows::{
 /// The length of the values after which a [`Store`] adds no further row to a list that it returns: 16 MiB.
 pub const LIST_BYTES: usize = 16 << 20;
 
+/// The kind that the default of [`Store::check_writable`] claims. No durable actor can have it.
+const CHECKS: &str = "$umbel/checks/1";
+
 /// The outcome of a call of a [`Store`].
 pub type Stored<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
 
@@ -103,6 +106,14 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     /// Returns up to `limit` projections that a program follows. Those that have stopped come first.
     fn followed(&self, _limit: usize) -> Stored<'_, Vec<Followed>> {
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// Fails if the database would refuse this process's commits whatever their data, as a standby does.
+    ///
+    /// Each node of a cluster calls this once a second, and gives way if it fails only there. The default claims one
+    /// shard of a reserved kind. A store that wraps another one should pass the call on, which may spare that write.
+    fn check_writable(&self) -> Stored<'_, ()> {
+        Box::pin(async { self.claim(CHECKS, &[0], 0).await.map(drop) })
     }
 
     /// Returns a store of the same data that shares no connection and no task with this one, and keeps its locks.

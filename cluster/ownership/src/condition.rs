@@ -1,5 +1,6 @@
 //! The task that reports a node's missing links and failing stores to the leader, and learns whether the node gives way.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,26 +13,47 @@ use umbel_grants::__private::{Condition, Defect};
 use umbel_grants::{Grants, Kind, SessionId};
 use umbel_observe::text::list;
 
-use crate::holding::database::Database;
+use crate::holding::database::{Database, Marks};
 use crate::holding::shared::{Shared, State};
 use crate::offers::is_on_offer;
+use crate::on_application::OnApplication;
+use crate::ownership::Ownership;
 use crate::probe::Safeguard;
 use crate::table::packet::Packet;
 
-/// Interval of the reports, and of the reads of each store.
+/// Interval of the reports, and of the checks of each store.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time without an answer after which a store counts as failing.
+/// Time without a passed check after which a store counts as failing.
 const SILENCE: Duration = Duration::from_secs(2);
 
 /// Maximum number of verdicts that wait. The leader repeats one that is dropped.
 const VERDICTS_MAX: usize = 16;
 
-/// The reads of one store.
+/// The bit that sets the identity of a database apart from an index of the log, in [`Defect::Store`].
+const IDENTITY: u64 = 1 << 63;
+
+/// The checks of one store.
 #[derive(Default)]
-struct Reads {
+struct Checks {
     is_running: bool,
-    answered_at: Option<Instant>,
+    /// The time at which the last check has passed, or its error.
+    last: Option<Result<Instant, String>>,
+}
+
+/// Lets this node give way while only other nodes can write to the database of this identity, until the result is dropped.
+#[must_use]
+pub fn watch_database(
+    owned: &Ownership,
+    identity: u64,
+    marks: Box<dyn Marks>,
+) -> Arc<dyn Any + Send + Sync> {
+    let shared = &owned.shared;
+    let database = Arc::new(Database::new(OnApplication::new(marks, shared.runtime.clone())));
+    let watched = &mut shared.state.lock().runners.watched;
+    watched.retain(|(_, it)| it.strong_count() > 0);
+    watched.push((identity | IDENTITY, Arc::downgrade(&database)));
+    database
 }
 
 /// Reports for as long as the session lasts.
@@ -43,7 +65,7 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // By the address of the store, which several kinds may share.
-    let mut reads = BTreeMap::<usize, Reads>::new();
+    let mut checks = BTreeMap::<usize, Checks>::new();
     let mut running = FuturesUnordered::new();
     let opened_at = Instant::now();
     let mut judged_at = opened_at;
@@ -60,24 +82,23 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
     loop {
         tokio::select! {
             biased;
-            Some((address, has_answered)) = running.next() => {
-                let answered_at = bool::then(has_answered, Instant::now);
-                reads.insert(address, Reads { is_running: false, answered_at });
+            Some((address, last)) = running.next() => {
+                checks.insert(address, Checks { is_running: false, last: Some(last) });
             }
             Some((judged, defects)) = verdicts.recv() => {
                 if judged == session {
                     judged_at = Instant::now();
-                    follow(shared, defects);
+                    follow(shared, defects, &checks);
                 }
             }
-            Ok(()) = leaders.changed() => report(condition(shared, session, &stores(shared), &reads)),
+            Ok(()) = leaders.changed() => report(condition(shared, session, &stores(shared), &checks)),
             _ = ticks.tick() => {
                 if leaders.borrow().is_none() {
                     judged_at = Instant::now();
                 }
                 // A leader of an earlier release never answers.
                 if judged_at.elapsed() > shared.request_timeout() {
-                    follow(shared, BTreeSet::new());
+                    follow(shared, BTreeSet::new(), &checks);
                 }
                 if (opened_at.elapsed() > shared.request_timeout() || !awaits_links(shared))
                     && let Some(holdings) = shared.state.lock().holdings.as_mut()
@@ -85,13 +106,15 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
                     holdings.awaits_links = false;
                 }
                 let stores = stores(shared);
-                note_cut_off(shared, &stores, &reads);
-                report(condition(shared, session, &stores, &reads));
-                reads.retain(|address, _| stores.values().any(|it| it.marks.address() == *address));
+                note_cut_off(shared, &stores, &checks);
+                report(condition(shared, session, &stores, &checks));
+                checks.retain(|address, _| stores.values().any(|it| it.marks.address() == *address));
                 for store in stores.into_values() {
                     let address = store.marks.address();
-                    if !std::mem::replace(&mut reads.entry(address).or_default().is_running, true) {
-                        running.push(async move { (address, store.answers().await) });
+                    if !std::mem::replace(&mut checks.entry(address).or_default().is_running, true) {
+                        running.push(async move {
+                            (address, store.check_writable().await.map(|()| Instant::now()))
+                        });
                     }
                 }
             }
@@ -116,7 +139,7 @@ pub(crate) fn awaits_links(shared: &Shared) -> bool {
     older.iter().any(|(id, _)| unheard.iter().all(|(it, _)| it != id))
 }
 
-/// Returns the stores that this node must read, as [`Defect::Store`] names them.
+/// Returns the stores that this node must check, as [`Defect::Store`] names them.
 fn stores(shared: &Shared) -> BTreeMap<u64, Arc<Database>> {
     let state = shared.state.lock();
     let State { table, runners, .. } = &*state;
@@ -124,47 +147,50 @@ fn stores(shared: &Shared) -> BTreeMap<u64, Arc<Database>> {
         let Kind::Entities(name, _) = kind else { return None };
         let database = runners.databases.get(name.as_str())?;
         let (_, row) = table.rows().range(kind.keys()).next()?;
-        // Without a second node, a read can only show a repair.
+        // Without a second node, a check can only show a repair.
         let offers = table.sessions().values().filter(|it| it.kinds.contains(kind)).count();
-        let is_read = is_on_offer(&state, kind) && (offers > 1 || database.is_cut_off());
-        is_read.then(|| (row.created, database.clone()))
+        let is_checked = is_on_offer(&state, kind) && (offers > 1 || database.is_cut_off());
+        is_checked.then(|| (row.created, database.clone()))
     };
-    runners.offered.keys().filter_map(store).collect()
+    // A node that runs no kind still writes, for example its tells and its own tables.
+    let watched = runners.watched.iter().filter(|_| table.sessions().len() > 1);
+    let watched = watched.filter_map(|(name, database)| Some((*name, database.upgrade()?)));
+    runners.offered.keys().filter_map(store).chain(watched).collect()
 }
 
 /// Records the stores for which this node gives way. That outlasts the verdict, which ends with the last other node.
 fn note_cut_off(
     shared: &Shared,
     stores: &BTreeMap<u64, Arc<Database>>,
-    reads: &BTreeMap<usize, Reads>,
+    checks: &BTreeMap<usize, Checks>,
 ) {
     let verdict: BTreeSet<_> = shared.state.lock().verdict().collect();
     for (kind, store) in stores {
         let has_given_way = store.is_cut_off() || verdict.contains(&Defect::Store(*kind));
-        store.set_cut_off(has_given_way && !works(store, reads));
+        store.set_cut_off(has_given_way && !works(store, checks));
     }
 }
 
-/// Returns whether a store has just answered.
-fn works(store: &Database, reads: &BTreeMap<usize, Reads>) -> bool {
-    let answered_at = reads.get(&store.marks.address()).and_then(|it| it.answered_at);
-    answered_at.is_some_and(|at| at.elapsed() < SILENCE)
+/// Returns whether a store has just passed its check.
+fn works(store: &Database, checks: &BTreeMap<usize, Checks>) -> bool {
+    let last = checks.get(&store.marks.address()).and_then(|it| it.last.as_ref());
+    matches!(last, Some(Ok(at)) if at.elapsed() < SILENCE)
 }
 
 fn condition(
     shared: &Shared,
     session: SessionId,
     stores: &BTreeMap<u64, Arc<Database>>,
-    reads: &BTreeMap<usize, Reads>,
+    checks: &BTreeMap<usize, Checks>,
 ) -> Condition {
     let own = shared.links.own();
     let stores: BTreeMap<_, _> =
-        stores.iter().map(|(kind, it)| (*kind, works(it, reads))).collect();
+        stores.iter().map(|(kind, it)| (*kind, works(it, checks))).collect();
     let mut defects = BTreeSet::new();
     if !shared.omits(Safeguard::LinkReports) {
         defects.extend(own.unheard.iter().map(|(peer, _)| Defect::Link(*peer)));
     }
-    // The reads run on the application's runtime, so a late one shows nothing about the store.
+    // The checks run on the application's runtime, so a late one shows nothing about the store.
     if !own.is_late && !shared.omits(Safeguard::StoreReports) {
         let failing = stores.iter().filter(|(_, works)| !**works);
         defects.extend(failing.map(|(kind, _)| Defect::Store(*kind)));
@@ -174,7 +200,7 @@ fn condition(
 }
 
 /// Takes over the leader's verdict.
-fn follow(shared: &Shared, defects: BTreeSet<Defect>) {
+fn follow(shared: &Shared, defects: BTreeSet<Defect>, checks: &BTreeMap<usize, Checks>) {
     let mut state = shared.state.lock();
     let Some(holdings) = state.holdings.as_mut().filter(|it| it.verdict != defects) else { return };
     holdings.verdict = defects;
@@ -182,7 +208,8 @@ fn follow(shared: &Shared, defects: BTreeSet<Defect>) {
     drop(state);
     shared.changed.send_replace(());
     if let Some(why) = why {
-        tracing::warn!(target: "umbel", why, "this node gives way: it is not ready, and hands over what it cannot serve");
+        let error = checks.values().find_map(|it| it.last.as_ref()?.as_ref().err());
+        tracing::warn!(target: "umbel", why, error, "this node gives way: it is not ready, and hands over what it cannot serve");
     } else {
         tracing::info!(target: "umbel", "this node takes part again");
     }
@@ -196,7 +223,7 @@ impl State {
                 "gives way, because it has no link with another node; see `umbel status`"
             }
             Defect::Store(_) => {
-                "gives way, because its database answers only other nodes; see `umbel status`"
+                "gives way, because only other nodes can write to its database; see `umbel status`"
             }
         })
     }
@@ -204,15 +231,18 @@ impl State {
     /// Returns the same reason with those names.
     pub(crate) fn explain_verdict(&self) -> Option<String> {
         let (mut nodes, mut kinds) = (Vec::new(), Vec::new());
+        let lacks_store = self.verdict().any(|it| matches!(it, Defect::Store(_)));
         for defect in self.verdict() {
             match defect {
                 Defect::Link(peer) => nodes.push(node_of(&self.table, peer)),
-                Defect::Store(created) => kinds.push(kind_of(&self.table, created)),
+                Defect::Store(created) => kinds.extend(kind_of(&self.table, created)),
             }
         }
         let link = (!nodes.is_empty()).then(|| format!("it has no link with {}", list(&nodes)));
-        let store = (!kinds.is_empty())
-            .then(|| format!("the database of {} answers only other nodes", list(&kinds)));
+        let store = lacks_store.then(|| match kinds.is_empty() {
+            true => "only other nodes can write to its database".to_owned(),
+            false => format!("only other nodes can write to the database of {}", list(&kinds)),
+        });
         link.into_iter().chain(store).reduce(|link, store| format!("{link}, and {store}"))
     }
 }
@@ -221,7 +251,7 @@ fn node_of(table: &Grants, session: SessionId) -> &str {
     table.sessions().get(&session).map_or("a node", |it| it.enrolment.node.name.as_str())
 }
 
-fn kind_of(table: &Grants, created: u64) -> &str {
+fn kind_of(table: &Grants, created: u64) -> Option<&str> {
     let first = table.rows().iter().find(|(_, row)| row.created == created);
-    first.map_or("a kind", |(key, _)| key.name.as_str())
+    first.map(|(key, _)| key.name.as_str())
 }

@@ -179,7 +179,7 @@ fn gives_way(me: &NodeName, state: &State) -> Option<Trouble> {
     let lacks_store = state.verdict().any(|it| matches!(it, Defect::Store(_)));
     let (cause, next) = if lacks_store {
         (
-            "This node is cut from the database, or its login no longer works.",
+            "This node is cut from the database, reaches a standby, or has lost its login or its rights.",
             "Repair its path to the database, or replace the node. Its log has the error.",
         )
     } else {

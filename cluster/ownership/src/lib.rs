@@ -119,6 +119,7 @@ pub mod __private {
     pub use umbel_protocol::NodeId;
 
     pub use crate::builder::{record_sessions, start_alone};
+    pub use crate::condition::watch_database;
     pub use crate::declaration::{Declaration, find_singleton, lease_returns, withdraw_entities};
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;

@@ -73,6 +73,10 @@ impl Marks for OnApplication<dyn Marks> {
         self.call(|marks| Box::pin(async move { marks.has(mark).await }))
     }
 
+    fn check_writable(&self) -> Call<'_, ()> {
+        self.call(|marks| Box::pin(async move { marks.check_writable().await }))
+    }
+
     fn is_used(&self) -> Call<'_, bool> {
         self.call(|marks| Box::pin(async move { marks.is_used().await }))
     }

@@ -86,7 +86,7 @@ impl Ownership {
     }
 
     /// Returns whether this node has a lease, does not leave, and has caught up if it is a voter. A node that gives way,
-    /// because it lacks its database or a link, is not ready either. Nor is a new one that still waits for a link.
+    /// because it cannot write to its database or lacks a link, is not ready either. Nor is a new one that still waits for a link.
     ///
     /// A rolling restart should wait for this before it stops the next node.
     #[must_use]

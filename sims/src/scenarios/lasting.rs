@@ -40,7 +40,7 @@ const LASTS_MS: u64 = 32_000;
 const HEALS_MS: u64 = 15_000;
 
 /// The period of a store that comes and goes, and the time for which it is down in each.
-const FLAPS_MS: (u64, u64) = (6_000, 4_500);
+const FLAPS_MS: (u64, u64) = (7_000, 4_000);
 
 /// The deadline of a call, and the pause after it.
 const CALL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(500));

@@ -71,6 +71,8 @@ pub(super) struct Call {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     Read,
+    /// A call that fails as a write does, and changes nothing.
+    Check,
     Write,
 }
 
@@ -220,7 +222,7 @@ impl Server {
         };
         let late = if caller.is_none() { " after its caller has given up" } else { "" };
         match &answer {
-            Ok(_) if access == Access::Read => {}
+            Ok(_) if access != Access::Write => {}
             Ok(_) => network.note(format_args!("m{machine} store: {name}{late}")),
             Err(why) => network.note(format_args!("m{machine} store: {name}{late}: {why}")),
         }
@@ -266,7 +268,7 @@ impl Server {
             Some(Refusal::Cut)
         } else if self.has(|it| matches!(it, StoreFault::Down { .. })) {
             Some(Refusal::Down)
-        } else if access == Access::Write && self.has(is_read_only) {
+        } else if access != Access::Read && self.has(is_read_only) {
             Some(Refusal::ReadOnly)
         } else {
             None

@@ -146,6 +146,14 @@ impl Store for SqlStore {
         self.observer()
     }
 
+    fn check_writable(&self) -> Stored<'_, ()> {
+        match self.postgres() {
+            Some(postgres) => Box::pin(postgres.check_writable(self.pools())),
+            // This takes the lock of the file, and changes no page.
+            None => Box::pin(async { self.claim("", &[], 0).await.map(drop) }),
+        }
+    }
+
     fn dedicated(&self) -> Option<Box<dyn Store>> {
         Some(Box::new(self.with_own_pool()?))
     }

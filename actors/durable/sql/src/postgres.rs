@@ -81,6 +81,8 @@ const CONFIRM: &str = "UPDATE umbel_receipt SET digest = digest
 const READ_QUEUES: &str = "SELECT * FROM umbel_read_1($1, $2, $3, $4, $5, '[]', $7, 0, $9) UNION ALL
     SELECT * FROM umbel_queues_1($1, $5, $6, $7, greatest($8, 1), $9, $10, $11, $12 <> 0, $13::jsonb, $14)";
 
+const WRITABLE: &str = include_str!("postgres/writable.sql");
+
 /// The time for which the functions wait for the lock of a shard or a table.
 const LOCK_WITHIN: Duration = Duration::from_secs(10);
 
@@ -282,6 +284,12 @@ impl Postgres {
             self.locked_at.lock().insert(commit.kind, Instant::now());
         }
         Err(why)
+    }
+
+    /// Asks as a read does, so that commits which wait for locks cannot delay the answer.
+    pub(crate) async fn check_writable(&self, pools: &Pools) -> Result<(), StoreError> {
+        let reasons = self.call(pools, Access::Read, WRITABLE, Vec::new()).await?;
+        reasons.first().map_or(Ok(()), |it| Err(StoreError::Unavailable(it.text(0).into())))
     }
 
     pub(crate) async fn read(&self, pools: &Pools, read: &Read) -> Result<Lists, StoreError> {

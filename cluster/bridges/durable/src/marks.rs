@@ -32,6 +32,10 @@ impl Marks for StoreMarks {
         })
     }
 
+    fn check_writable(&self) -> BoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async { self.store.check_writable().await.map_err(error) })
+    }
+
     fn is_revocable(&self) -> bool {
         self.failover == Failover::OnEvidence
     }

@@ -1,5 +1,6 @@
 //! The way from a node to the holders of durable actors.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use umbel_durable::store::{Deployment, SHARDS, shard_of};
 use umbel_durable::{DurableError, Failover, Home, StartError, Store};
 use umbel_ownership::__private::{
     DATABASE, MovingHolder, NodeId, compare_database, fail_early, hears, held_shards, holder_of,
-    holder_replaced, lease_returns, require_database, set_jobs, withdraw_entities,
+    holder_replaced, lease_returns, require_database, set_jobs, watch_database, withdraw_entities,
 };
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
@@ -70,6 +71,8 @@ struct Known {
     /// The tasks that repeat a declaration.
     repeating: BTreeMap<&'static str, JoinHandle<()>>,
     comparisons: BTreeMap<&'static str, Arc<Comparison>>,
+    /// The ownership checks the store until this is dropped.
+    _watch: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Home<OnCluster> for Ownership {
@@ -290,6 +293,13 @@ impl Cluster for Nodes {
     fn has_other_holder(&self, kind: &str) -> bool {
         let (shards, own) = (self.known.lock().kinds.get(kind).cloned(), self.owned.node().id());
         shards.is_some_and(|it| it.holders().iter().flatten().any(|holder| holder.node != own))
+    }
+
+    fn watch_store(&self, store: Arc<dyn Store>) {
+        // Without an identity, only a common kind shows that two nodes have the same database.
+        let identity @ 1.. = store.identity().cast_unsigned() else { return };
+        let marks = Box::new(StoreMarks { store, kind: "", failover: Failover::AfterLease });
+        self.known.lock()._watch = Some(watch_database(&self.owned, identity, marks));
     }
 
     fn compare_store(&self, kind: &'static str, store: Arc<dyn Store>) {

@@ -2,11 +2,14 @@
 //!
 //! A wrong choice costs moves, and is never unsafe. `docs/internals/failover.md` has the argument.
 
+mod checks;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use self::checks::Checks;
 use crate::command::Command;
 use crate::grants::Grants;
 use crate::row::{Kind, Row, SessionId};
@@ -22,7 +25,8 @@ const STALE: Duration = Duration::from_millis(2500);
 pub enum Defect {
     /// The node has no link with the node of this session.
     Link(SessionId),
-    /// The node's store does not answer, for the shards that were [created](Row::created) at this index.
+    /// The node cannot write to the store of the shards that were [created](Row::created) at this index. A number with
+    /// the highest bit is the identity of a store instead, and names no shards.
     Store(u64),
 }
 
@@ -31,7 +35,7 @@ pub enum Defect {
 pub struct Condition {
     /// The node's session.
     pub session: SessionId,
-    /// The node's kinds with a store, as [`Defect::Store`] names them. True for a store that has just answered.
+    /// The node's stores, as [`Defect::Store`] names them. True for one that has just passed its check.
     pub stores: BTreeMap<u64, bool>,
     /// The defects that the node observes now.
     pub defects: BTreeSet<Defect>,
@@ -50,7 +54,7 @@ pub struct Fitness {
 #[derive(Debug)]
 struct Report {
     at: Duration,
-    stores: BTreeMap<u64, bool>,
+    stores: BTreeMap<u64, Checks>,
     streaks: BTreeMap<Defect, Streak>,
     gives_way: bool,
 }
@@ -95,18 +99,17 @@ impl Fitness {
                 ends.iter().all(|id| responsive.contains(id))
                     && ends.iter().any(|id| kinds(*id, table).next().is_some())
             }
-            Defect::Store(kind) => self.reports.iter().any(|(id, it)| {
-                *id != session && now < it.at + STALE && it.stores.get(&kind) == Some(&true)
-            }),
+            Defect::Store(kind) => self.witnesses(now, session, kind).next().is_some(),
         };
         let counting: BTreeSet<_> = defects.iter().copied().filter(counts).collect();
+        let stores = self.checks(now, session, stores, &defects);
         let report = self.reports.entry(session).or_insert_with(|| Report {
             at: now,
             stores: BTreeMap::new(),
             streaks: verdict.iter().map(|it| (*it, Streak::Lasting(now))).collect(),
             gives_way: !verdict.is_empty(),
         });
-        let follows_gap = now >= report.at + STALE;
+        let follows_gap = !report.is_fresh(now);
         (report.at, report.stores) = (now, stores);
         report.streaks.retain(|defect, streak| match streak {
             Streak::Begun(_) => !follows_gap && counting.contains(defect),
@@ -123,6 +126,50 @@ impl Fitness {
                 *streak = Streak::Lasting(now);
             }
         }
+        for (kind, checks) in &report.stores {
+            if checks.flaps() {
+                report.streaks.insert(Defect::Store(*kind), Streak::Lasting(now));
+            }
+        }
+    }
+
+    /// Returns the checks of a store by the other sessions for which it works now.
+    fn witnesses(
+        &self,
+        now: Duration,
+        session: SessionId,
+        kind: u64,
+    ) -> impl Iterator<Item = &Checks> {
+        let others =
+            self.reports.iter().filter(move |(id, it)| **id != session && it.is_fresh(now));
+        others.filter_map(move |(_, it)| it.stores.get(&kind)).filter(|it| it.works())
+    }
+
+    /// Returns the checks of a session's stores, with those of a new report.
+    fn checks(
+        &self,
+        now: Duration,
+        session: SessionId,
+        stores: BTreeMap<u64, bool>,
+        defects: &BTreeSet<Defect>,
+    ) -> BTreeMap<u64, Checks> {
+        let last = self.reports.get(&session).filter(|it| it.is_fresh(now));
+        let of_store = |(kind, works)| {
+            let Some(mut checks) = last.and_then(|it| it.stores.get(&kind)).copied() else {
+                return (kind, Checks::new(now, works, self.lasting));
+            };
+            if works {
+                checks.pass(now);
+            } else if defects.contains(&Defect::Store(kind))
+                && self.witnesses(now, session, kind).any(Checks::is_steady)
+            {
+                checks.fail_alone(now);
+            } else {
+                checks.fail(now);
+            }
+            (kind, checks)
+        };
+        stores.into_iter().map(of_store).collect()
     }
 
     /// Takes the sessions in the order of their ranks. Each one stays, unless one that stays is the other end of its
@@ -205,6 +252,10 @@ impl Fitness {
 }
 
 impl Report {
+    fn is_fresh(&self, now: Duration) -> bool {
+        now < self.at + STALE
+    }
+
     fn lasting(&self) -> impl Iterator<Item = Defect> {
         self.streaks.keys().copied().filter(|it| self.has_lasting(*it))
     }

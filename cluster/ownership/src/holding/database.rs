@@ -46,6 +46,9 @@ pub trait Marks: Send + Sync + 'static {
     /// Returns whether the database has a mark.
     fn has(&self, mark: i64) -> BoxFuture<'_, Result<bool, LogError>>;
 
+    /// Fails unless the database would take this node's writes. It changes no mark.
+    fn check_writable(&self) -> BoxFuture<'_, Result<(), LogError>>;
+
     /// Returns whether any node has held a shard of the type in this database.
     fn is_used(&self) -> BoxFuture<'_, Result<bool, LogError>>;
 
@@ -64,7 +67,7 @@ pub(crate) struct Database {
     pub(crate) refusal: Mutex<Option<String>>,
     /// The nodes that hold up the check in this session. An offer repeats a check that has timed out.
     pub(crate) wait: Mutex<Wait>,
-    /// True from a verdict that the database answers only other nodes, until it answers this one.
+    /// True from a verdict that only other nodes can write to the database, until this one can.
     is_cut_off: AtomicBool,
     /// Held during a check, because a node reports only one stage.
     checking: tokio::sync::Mutex<()>,
@@ -88,7 +91,7 @@ impl Shared {
 }
 
 impl Database {
-    fn new(marks: Box<dyn Marks>) -> Self {
+    pub(crate) fn new(marks: Box<dyn Marks>) -> Self {
         let (own, refusal, wait, is_cut_off, checking) = Default::default();
         Self { marks, own, refusal, wait, is_cut_off, checking }
     }
@@ -99,9 +102,14 @@ impl Database {
         self.wait.lock().end();
     }
 
-    /// Returns whether a read succeeds.
-    pub(crate) async fn answers(&self) -> bool {
-        matches!(in_time(self.marks.has(0)).await, Ok(Some(_)))
+    /// Returns the reason why this node cannot write to the database, as an error.
+    pub(crate) async fn check_writable(&self) -> Result<(), String> {
+        match timeout(CALL_TIMEOUT, self.marks.check_writable()).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(LogError::Failed(why) | LogError::Malformed(why))) => Err(why),
+            Ok(Err(LogError::Fenced)) => Err("the database has fenced the check".into()),
+            Err(_) => Err(format!("the database has not answered within {CALL_TIMEOUT:?}")),
+        }
     }
 
     pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
@@ -249,6 +257,8 @@ impl Database {
             return own;
         }
         let has_mark = in_time(self.marks.has(mark)).await.ok().flatten();
+        // A node that cannot write may be reading a standby, which the mark has not reached.
+        let has_mark = has_mark.filter(|has_mark| *has_mark || !self.is_cut_off());
         // New nodes wait for this one during an outage. A fault of its own path is none, and may never end.
         let has_run = own.has_run && (has_mark.is_some() || !self.is_cut_off());
         Report { has_mark, has_run, ..own }

@@ -2,7 +2,7 @@
 
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -113,6 +113,8 @@ pub(crate) struct Runners {
     pub(crate) signatures: BTreeMap<Kind, Signature>,
     /// The databases that all nodes with a kind must share, by the name of the kind.
     pub(crate) databases: BTreeMap<String, Arc<Database>>,
+    /// The databases that this node uses whatever it runs, each with its name in a defect.
+    pub(crate) watched: Vec<(u64, Weak<Database>)>,
     /// The work that entities stand for, by their name.
     pub(crate) jobs: BTreeMap<String, Arc<dyn Jobs>>,
     /// The actors of the claims in progress, by their tokens.

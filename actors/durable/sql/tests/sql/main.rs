@@ -47,3 +47,4 @@ mod unique;
 mod upgrades;
 mod values;
 mod wrappers;
+mod writable;

@@ -85,7 +85,7 @@ async fn an_idle_node_without_its_store_gives_way_says_why_and_takes_part_after_
         sleep(10 * SECOND).await;
         assert!(!sick.owned.is_ready() && healthy.owned.is_ready());
         assert_eq!(healthy.holders().await, others);
-        let why = "the database of durable/Report answers only other nodes";
+        let why = "only other nodes can write to the database of durable/Report";
         assert_eq!(sick.finding(), Some(format!("{name} cannot serve: {why}.")));
         assert!(sick.owned.node().owner().unwrap().gives_way().unwrap().contains("database"));
         sick.switch.connect(&store);
