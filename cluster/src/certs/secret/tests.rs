@@ -51,7 +51,7 @@ fn one_secret_gives_two_clusters_different_roots() {
 #[test]
 fn the_root_of_version_1_accepts_the_certificate_of_today() {
     let issued = issue("shop", &[OLD]);
-    let file = |text: &str| PemFile { path: "fixture".into(), text: text.into(), warning: None };
+    let file = |text: &str| PemFile::parse("fixture", text.as_bytes()).unwrap();
     let root = file(include_str!("root-1.pem"));
     Credentials::read(file(issued.certificate_pem()), file(issued.key_pem()), root).unwrap();
 }
