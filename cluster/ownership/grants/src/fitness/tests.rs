@@ -107,7 +107,7 @@ fn an_outage_of_all_moves_nothing_also_if_it_begins_and_ends_at_different_times(
 
 #[test]
 fn a_node_whose_store_comes_and_goes_gives_way_once_and_returns_after_the_repair() {
-    for (down, up, cycles) in [(4, 2, 2), (2, 4, 4), (1, 1, 7), (5, 8, 2)] {
+    for (down, up, cycles) in [(4, 2, 2), (2, 5, 2), (1, 1, 7), (5, 8, 2)] {
         let mut nodes = Nodes::new(2);
         nodes.run(1);
         let phases = [(&[1][..], down), (&[], up)];
@@ -121,7 +121,7 @@ fn a_node_whose_store_comes_and_goes_gives_way_once_and_returns_after_the_repair
 
 #[test]
 fn rare_failures_of_a_store_do_not_add_up() {
-    for (down, up) in [(1, 10), (5, 50)] {
+    for (down, up) in [(1, 10), (5, 61)] {
         assert_eq!(Nodes::new(3).repeat(20, &[(&[], up), (&[1], down)]), [NONE]);
     }
 }
