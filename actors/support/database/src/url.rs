@@ -279,12 +279,15 @@ impl DatabaseUrl {
 
     /// Returns the driver's options for a connection.
     pub(crate) fn connect(&self) -> Result<AnyConnectOptions, sqlx::Error> {
-        match &self.location {
+        let mut connect = match &self.location {
             Location::File { path, access } => sqlite::connect(path, *access),
             Location::Memory => "sqlite::memory:".parse(),
             Location::Servers(_) => unreachable!("a connection is made to one host of a list"),
             Location::Server(server) => server.connect(),
-        }
+        }?;
+        // The driver would warn of a slow statement with its text, and a migration's can have a password.
+        connect.log_settings.slow_statements_level = connect.log_settings.statements_level;
+        Ok(connect)
     }
 }
 

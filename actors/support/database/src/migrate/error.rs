@@ -235,9 +235,12 @@ fn at(line: Option<usize>) -> String {
 }
 
 fn advice_on_script(why: &sqlx::Error) -> &'static str {
-    // `active_sql_transaction` and `unsafe_new_enum_value_usage`.
+    // `active_sql_transaction`, `object_in_use` and `unsafe_new_enum_value_usage`.
     match why.as_database_error().and_then(|it| it.code()).as_deref() {
         Some("25001") => "; give this statement a migration of its own, with `outside_transaction`",
+        Some("55006") => {
+            "; a migration is one transaction, so move this statement into the next migration"
+        }
         Some("55P04") => {
             "; a migration is one transaction, so use the new value in the next migration"
         }

@@ -9,11 +9,11 @@ pub(super) enum Marker {
     Down,
     /// A heading that means [`Self::Down`] after [`Self::Up`].
     DownAfterUp,
-    /// That heading with further words, which can also be an ordinary comment.
+    /// A comment that begins with the word "down".
     LikelyDown,
-    /// The single word "up", which can also be an ordinary comment.
+    /// A comment with the word "up", which can also be an ordinary one.
     MaybeUp,
-    /// The single word "down".
+    /// Two words that end with "down". They are doubtful only after an "up".
     MaybeDown,
     /// The tool replaces variables in the following part.
     Variables,
@@ -23,6 +23,8 @@ impl Marker {
     pub(super) fn read(comment: &str) -> Option<Self> {
         let text = comment.trim().strip_prefix("--")?.to_ascii_lowercase();
         let words: Vec<_> = text.trim_matches(['-', '=', ' ']).split_whitespace().collect();
+        let is =
+            |word: &str, wanted| word.trim_matches(|it: char| it.is_ascii_punctuation()) == wanted;
         Some(match words[..] {
             // dbmate, Play, goose, sql-migrate and node-pg-migrate.
             ["migrate:up" | "!ups", ..]
@@ -32,14 +34,11 @@ impl Marker {
             // MyBatis and tern.
             ["//@undo", ..] | ["create", "above", "/", "drop", "below"] => Self::Down,
             ["down", "migration"] => Self::DownAfterUp,
-            ["up", second, ..] if second.starts_with("migration") => Self::MaybeUp,
-            ["down", second, ..] if second.starts_with("migration") => Self::LikelyDown,
             ["+goose", "envsub", "on"] => Self::Variables,
-            [word] => match word.trim_matches(|it: char| it.is_ascii_punctuation()) {
-                "up" => Self::MaybeUp,
-                "down" => Self::MaybeDown,
-                _ => return None,
-            },
+            [first, ..] if is(first, "down") => Self::LikelyDown,
+            // As `-- 1 up` and `-- 1 down` of Mojo::Pg.
+            [word, ..] | [_, word] if is(word, "up") => Self::MaybeUp,
+            [_, second] if is(second, "down") => Self::MaybeDown,
             _ => return None,
         })
     }

@@ -42,7 +42,7 @@ impl<'a> Script<'a> {
         let mut statements = Vec::new();
         // The line of an open `BEGIN`, and the number of statements before it.
         let mut begun = None;
-        // The line of a `SET LOCAL`, and that of one whose transaction has ended.
+        // The line of an effect that ends at a commit, and that of one whose transaction has ended.
         let mut local = None;
         let mut expired = None;
         for mut statement in statements::split(sql, kind)? {
@@ -55,13 +55,13 @@ impl<'a> Script<'a> {
                 begun = statement.has(&["AND CHAIN"]).then_some((statement.line, statements.len()));
                 expired = local;
             } else if let Some(line) = expired {
-                let why = "this SET LOCAL would outlast its COMMIT, because a migration is one transaction; move the \
+                let why = "this SET LOCAL or similar effect would outlast its COMMIT, because a migration is one transaction; move the \
                            statements after that COMMIT into another migration";
                 return Err(Refusal { line, why });
             } else {
                 let (name, value) = statement.setting().unwrap_or_default();
                 // A timeout changes no result.
-                if statement.begins(&["SET LOCAL"]) && !name.ends_with("_timeout") {
+                if ends_at_commit(&statement) && !name.ends_with("_timeout") {
                     local = Some(statement.line);
                 }
                 if name == "transaction_timeout" && value == "0" && kind == DatabaseKind::Postgres {
@@ -113,6 +113,13 @@ pub(super) fn concurrent_index<'a>(statement: &Statement<'a>) -> Option<Index<'a
 const CONCURRENT_INDEX: &[&str] =
     &["CREATE INDEX CONCURRENTLY", "CREATE UNIQUE INDEX CONCURRENTLY"];
 
+/// Returns whether a statement has an effect that lasts only for its transaction.
+fn ends_at_commit(statement: &Statement<'_>) -> bool {
+    statement.begins(&["SET LOCAL", "SET CONSTRAINTS"])
+        || statement.has(&["ON COMMIT DROP", "ON COMMIT DELETE"])
+        || (statement.has(&["set_config ("]) && statement.has(&[", true )"]))
+}
+
 /// Returns whether a statement has only words that begin or end a transaction, so that nothing is lost without it.
 fn is_transaction_control(statement: &Statement<'_>) -> bool {
     let is_known =
@@ -140,6 +147,11 @@ fn obstacle(statement: &Statement<'_>, kind: DatabaseKind, mode: Mode) -> Option
         }
         _ if (begins(BEGIN) || begins(COMMIT)) && !is_transaction_control(statement) => {
             "this BEGIN or COMMIT runs on into another statement; end it with a semicolon"
+        }
+        _ if begins(&["CREATE TABLE"])
+            && statement.has(&["umbel_migrations (", "\"umbel_migrations\" ("]) =>
+        {
+            "this dump has Umbel's own tables; run your scripts on an empty database by psql or sqlite3, and dump that"
         }
         _ if begins(CONCURRENT_INDEX) && is_outside && concurrent_index(statement).is_none() => {
             "this statement may run again, so write CREATE INDEX CONCURRENTLY IF NOT EXISTS with a name"

@@ -168,6 +168,7 @@ impl<'a> Splitter<'a> {
                 self.check_doubt()?;
                 self.doubt = Some(Doubt { line, statements_before: self.statements.len() });
             }
+            (Some(Marker::Up), Marker::MaybeUp) => {}
             (_, Marker::Up | Marker::MaybeUp) if is_between_statements => {
                 self.check_doubt()?;
                 self.marker = Some(marker);

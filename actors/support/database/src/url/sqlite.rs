@@ -13,6 +13,9 @@ const VERSION_MIN: i32 = 3_051_003;
 
 pub(super) fn parse(rest: &str) -> Result<DatabaseUrl, String> {
     let rest = rest.strip_prefix("//").unwrap_or(rest);
+    if rest.contains("://") {
+        return Err("it contains a second URL; remove one of the two".into());
+    }
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
     if path == ":memory:" && query.is_empty() {
         return Ok(DatabaseUrl::memory());

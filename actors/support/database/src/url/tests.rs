@@ -106,6 +106,19 @@ fn an_invalid_option_is_refused_with_the_expected_form() {
 }
 
 #[test]
+fn a_password_behind_a_wrong_separator_is_refused_and_not_shown() {
+    for url in [
+        "postgres://shop;hush@db/shop",
+        "postgres://shop@hush@db/shop",
+        "postgres://shop@db/shop;pwd=hush",
+        "sqlite:postgres://shop:hush@db/shop",
+    ] {
+        assert!(!parse(url).unwrap_err().to_string().contains("hush"), "{url}");
+    }
+    parse("postgres://shop@server:hush@db/shop").unwrap();
+}
+
+#[test]
 fn a_password_is_not_shown() {
     for text in [
         "postgres://shop:s%40cret@db.example.org:5433/shop",

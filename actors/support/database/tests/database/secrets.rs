@@ -7,7 +7,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
-use umbel_database::{Database, DatabaseOptions, DatabaseUrl};
+use umbel_database::{Database, DatabaseOptions, DatabaseUrl, Migration};
+use umbel_testkit::postgres::Server;
 use umbel_testkit::{size, this_test};
 
 use crate::support::access::{Authority, write};
@@ -128,6 +129,16 @@ async fn no_part_of_a_password_is_shown_however_its_file_is_damaged() {
         std::fs::write(&file, &text).unwrap();
         assert_hidden(&secret, 6, &output_of("postgres://shop@%2Fnowhere/shop").await, &text);
     }
+}
+
+#[tokio::test]
+async fn the_text_of_a_slow_migration_is_not_in_a_warning() {
+    let Some(server) = Server::start().await else { return };
+    let database = Database::open(server.url("postgres").as_str()).await.unwrap();
+    let slow = Migration::new(1, "role", "CREATE ROLE bob PASSWORD 'hush'; SELECT pg_sleep(1.1)");
+    let log = log_of(async { drop(database.migrate("shop", &[slow]).await.unwrap()) }).await;
+    let entries: Vec<_> = log.lines().filter(|it| it.contains("slow statement")).collect();
+    assert!(!entries.is_empty() && entries.iter().all(|it| it.contains("DEBUG")), "{log}");
 }
 
 #[tokio::test]

@@ -20,6 +20,15 @@ pub(super) fn read_url(text: &str) -> Result<Pairs, String> {
     if database.contains('@') {
         return Err(format!("it has an @ after the host; {ESCAPE}"));
     }
+    // A password would be shown as a part of these names.
+    let is_separator = |it: char| it.is_whitespace() || ";,@=&#".contains(it);
+    if (password.is_empty() && user.contains(is_separator)) || database.contains('=') {
+        return Err(
+            "write it as USER:PASSWORD@HOST/DATABASE?NAME=VALUE, and escape the signs in a name, \
+                    as in %40 for @"
+                .into(),
+        );
+    }
     let user = decode(user)?;
     if user.contains(':') && password.is_empty() {
         return Err("the : between the user and the password must not be escaped".into());
