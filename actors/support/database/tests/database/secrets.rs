@@ -133,7 +133,7 @@ async fn no_part_of_a_password_is_shown_however_its_file_is_damaged() {
 
 #[tokio::test]
 async fn the_text_of_a_slow_migration_is_not_in_a_warning() {
-    let Some(server) = Server::start().await else { return };
+    let Some(server) = Server::start() else { return };
     let database = Database::open(server.url("postgres").as_str()).await.unwrap();
     let slow = Migration::new(1, "role", "CREATE ROLE bob PASSWORD 'hush'; SELECT pg_sleep(1.1)");
     let log = log_of(async { drop(database.migrate("shop", &[slow]).await.unwrap()) }).await;
