@@ -122,7 +122,8 @@ impl Database {
             let kind = self.kind();
             let mut migrated = Migrated::default();
             let mut keys = ForeignKeys::On;
-            let mut is_checked = false;
+            // Umbel's own scripts never move, so a first start spares the round trips of that check.
+            let mut is_checked = matches!(author, Author::Umbel);
             let bookkeeping = |why| MigrateError::Bookkeeping {
                 module: module.into(),
                 why: ServerError::wrap(why),

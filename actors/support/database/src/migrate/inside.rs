@@ -71,16 +71,21 @@ impl Inside<'_> {
     async fn run_script(&self, connection: &mut AnyConnection) -> Result<(), MigrateError> {
         let Self { database, migration, script, .. } = *self;
         let failed = |why| self.failed(None, why);
-        let settings = Settings::read(connection, database, script).await.map_err(failed)?;
+        // Umbel's own scripts leave no setting behind.
+        let settings = match self.author {
+            Author::Umbel => None,
+            _ => Some(Settings::read(connection, database, script).await.map_err(failed)?),
+        };
         let request = script.request();
         if let Err((done, why)) = execute(connection, &request).await {
             // PostgreSQL restores its settings by the rollback.
-            if database.kind() == DatabaseKind::Sqlite {
+            if let (Some(settings), DatabaseKind::Sqlite) = (&settings, database.kind()) {
                 let _ = settings.restore(connection).await;
             }
             let line = line_in(&request, &why).or(script.statements.get(done).map(|it| it.line));
             return Err(self.failed(line, why));
         }
+        let Some(settings) = settings else { return Ok(()) };
         match settings.restore(connection).await.map_err(failed)? {
             None => Ok(()),
             Some(schema) => Err(MigrateError::SearchPath {
