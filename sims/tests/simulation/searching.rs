@@ -251,7 +251,7 @@ fn a_client_that_hangs_up_between_two_writes_of_its_handler_loses_no_row() {
         }
         Ok(())
     };
-    umbel_sims::search(|world| {
+    search(|world| {
         world.seeds(10).plan(Default::default()).apps(1, move || shop(careless)).client(buy)
     });
 }
