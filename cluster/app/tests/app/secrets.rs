@@ -18,7 +18,7 @@ use umbel_testkit::log::Warnings;
 
 const SECRET: &str = "Tq81xLm7Z0k4Vw29Hd65Pn3Rb8s1Jc47Yf0G";
 
-/// So many characters in a row count as a part of a secret.
+/// The number of successive characters that count as a part of a secret.
 const PART: usize = 8;
 
 /// Characters that mean something in one of the formats, or that editors add.
