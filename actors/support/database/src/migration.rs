@@ -29,6 +29,7 @@ pub(crate) const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// |---|---|
 /// | `BEGIN` and `COMMIT` | left out, so a failure also undoes the statements before a `COMMIT` |
 /// | the part after `-- migrate:down`, `-- +goose Down`, `-- +migrate Down` and the like | left out |
+/// | statements after a heading of no known tool, such as `-- Down` or `-- 1 down` | refused |
 /// | `SET`, `SET ROLE`, `PRAGMA`, temporary tables | last until the end of the script |
 /// | `COPY ... FROM stdin`, with rows as `pg_dump` writes them | runs as an `INSERT` |
 /// | a byte-order mark, `\restrict`, `\echo`, `.bail` and the like | left out |

@@ -89,11 +89,12 @@ impl Pem {
     /// show the content.
     ///
     /// # Errors
-    /// Returns [`PemError::NoPath`] if `path` has a part of a PEM file, or is a long Base64 that names no file.
+    /// Returns [`PemError::NoPath`] if `path` has a part of a PEM file, or is a long Base64 that names no file or folder.
     pub fn check_path(path: &Path) -> Result<(), PemError> {
         let text = path.to_string_lossy();
         let is_base64 = |it: char| it.is_ascii_alphanumeric() || "+/= ".contains(it);
-        let is_body = text.len() >= LINE_BYTES && text.chars().all(is_base64) && !path.exists();
+        let leads_somewhere = || path.ancestors().any(|it| it.parent().is_some() && it.exists());
+        let is_body = text.len() >= LINE_BYTES && text.chars().all(is_base64) && !leads_somewhere();
         let marks = ["--BEGIN", "--END", "PRIVATE KEY", BEGIN_IN_BASE64, "\n"];
         let is_content = is_body || marks.iter().any(|mark| text.contains(mark));
         if is_content { Err(PemError::NoPath) } else { Ok(()) }

@@ -9,11 +9,11 @@ pub(super) enum Marker {
     Down,
     /// A heading that means [`Self::Down`] after [`Self::Up`].
     DownAfterUp,
-    /// A comment that begins with the word "down".
+    /// Any other heading "down".
     LikelyDown,
-    /// A comment with the word "up", which can also be an ordinary one.
+    /// A heading "up", which can also be an ordinary comment.
     MaybeUp,
-    /// Two words that end with "down". They are doubtful only after an "up".
+    /// A number and "down". They are doubtful only after an "up".
     MaybeDown,
     /// The tool replaces variables in the following part.
     Variables,
@@ -23,23 +23,35 @@ impl Marker {
     pub(super) fn read(comment: &str) -> Option<Self> {
         let text = comment.trim().strip_prefix("--")?.to_ascii_lowercase();
         let words: Vec<_> = text.trim_matches(['-', '=', ' ']).split_whitespace().collect();
-        let is =
-            |word: &str, wanted| word.trim_matches(|it: char| it.is_ascii_punctuation()) == wanted;
+        let is_number = |word: &str| word.bytes().all(|it| it.is_ascii_digit());
         Some(match words[..] {
-            // dbmate, Play, goose, sql-migrate and node-pg-migrate.
+            // dbmate, Play, goose, sql-migrate, node-pg-migrate and rambler.
             ["migrate:up" | "!ups", ..]
             | ["+goose" | "+migrate", "up", ..]
-            | ["up", "migration"] => Self::Up,
-            ["migrate:down" | "!downs", ..] | ["+goose" | "+migrate", "down", ..] => Self::Down,
+            | ["up", "migration"]
+            | ["rambler", "up"] => Self::Up,
+            ["migrate:down" | "!downs", ..]
+            | ["+goose" | "+migrate", "down", ..]
+            | ["rambler", "down"] => Self::Down,
             // MyBatis and tern.
             ["//@undo", ..] | ["create", "above", "/", "drop", "below"] => Self::Down,
             ["down", "migration"] => Self::DownAfterUp,
             ["+goose", "envsub", "on"] => Self::Variables,
-            [first, ..] if is(first, "down") => Self::LikelyDown,
-            // As `-- 1 up` and `-- 1 down` of Mojo::Pg.
-            [word, ..] | [_, word] if is(word, "up") => Self::MaybeUp,
-            [_, second] if is(second, "down") => Self::MaybeDown,
+            // Mojo::Pg.
+            [number, "up", ..] if is_number(number) => Self::MaybeUp,
+            [number, "down", ..] if is_number(number) => Self::MaybeDown,
+            _ if is_heading(&words, "up") => Self::MaybeUp,
+            _ if is_heading(&words, "down") => Self::LikelyDown,
             _ => return None,
         })
     }
+}
+
+/// Returns whether a comment begins with `title` as a heading does, and not as a sentence such as "down to the cent".
+fn is_heading(words: &[&str], title: &str) -> bool {
+    let is_sign = |it: char| it.is_ascii_punctuation();
+    let [first, rest @ ..] = words else { return false };
+    let ends_title = |next: &&str| next.starts_with(is_sign) || next.starts_with("migration");
+    first.trim_matches(is_sign) == title
+        && (first.ends_with(is_sign) || rest.first().is_none_or(ends_title))
 }

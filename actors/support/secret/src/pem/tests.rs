@@ -85,4 +85,5 @@ fn the_content_of_a_file_is_no_path() {
         assert_eq!(Pem::check_path(Path::new(content)), Err(PemError::NoPath));
     }
     assert_eq!(Pem::check_path(Path::new("/run/secrets/private key.pem")), Ok(()));
+    assert_eq!(Pem::check_path(&std::env::temp_dir().join("missing".repeat(10))), Ok(()));
 }
