@@ -1,6 +1,6 @@
 /// Removes the value from an error text of serde. The value may be a secret in the wrong place,
 /// such as a password where a table is expected. The result still names the type of the value, and
-/// what was expected. An unknown field or variant remains only [if it is a name](if_name).
+/// what was expected.
 ///
 /// ```
 /// use umbel_secret::without_value;
@@ -11,9 +11,6 @@
 /// ```
 #[must_use]
 pub fn without_value(why: &str) -> String {
-    if let Some(why) = without_unknown_key(why) {
-        return why;
-    }
     let begin = ["invalid type: ", "invalid value: "];
     let Some(begin) = begin.iter().filter_map(|begin| Some(why.find(begin)? + begin.len())).min()
     else {
@@ -25,14 +22,6 @@ pub fn without_value(why: &str) -> String {
     let (complaint, expected) = rest.split_at(expected);
     let kind = complaint.find(['`', '"', '\'']).map_or(complaint, |value| &complaint[..value]);
     format!("{before}{}{expected}", kind.trim_end())
-}
-
-fn without_unknown_key(why: &str) -> Option<String> {
-    let mut begins = ["unknown field `", "unknown variant `"].into_iter();
-    let (begin, rest) = begins.find_map(|begin| Some((begin, why.strip_prefix(begin)?)))?;
-    let end = rest.rfind("`, expected ").or_else(|| rest.rfind('`'))?;
-    let (key, expected) = rest.split_at(end);
-    Some(format!("{begin}{}{expected}", if_name(key)))
 }
 
 /// Returns an unknown key for an error, or `…` unless it looks like a name. A lost quote or line break
@@ -79,8 +68,6 @@ mod tests {
             ),
             ("a: invalid type: string \"x\", expected y", "a: invalid type: string, expected y"),
             ("invalid value: string \"x\"", "invalid value: string"),
-            ("unknown field `k=`, expected `, expected `a`", "unknown field `…`, expected `a`"),
-            ("unknown variant `x7y8`", "unknown variant `…`"),
         ] {
             assert_eq!(without_value(why), left);
         }

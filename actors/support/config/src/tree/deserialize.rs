@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::fmt;
 
-use serde::de::value::MapDeserializer;
+use serde::de::value::{self, MapDeserializer};
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Unexpected,
     VariantAccess, Visitor,
@@ -72,6 +72,14 @@ impl Error for Fault {
     fn custom<T: fmt::Display>(why: T) -> Self {
         let why = without_value(&why.to_string());
         Self { why, path: Vec::new(), is_rooted: false, place: None, is_missing: false }
+    }
+
+    fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
+        Self::custom(value::Error::unknown_field(if_name(field), expected))
+    }
+
+    fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
+        Self::custom(value::Error::unknown_variant(if_name(variant), expected))
     }
 
     fn missing_field(field: &'static str) -> Self {
@@ -415,7 +423,7 @@ impl<'de> EnumAccess<'de> for Variant<'de> {
         self,
         seed: V,
     ) -> Result<(V::Value, Self::Variant), Fault> {
-        let name = serde::de::value::BorrowedStrDeserializer::new(self.name);
+        let name = value::BorrowedStrDeserializer::new(self.name);
         Ok((seed.deserialize(name)?, Inside(self.value)))
     }
 }
