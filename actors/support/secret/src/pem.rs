@@ -89,14 +89,16 @@ impl Pem {
     /// show the content.
     ///
     /// # Errors
-    /// Returns [`PemError::NoPath`] if `path` has a part of a PEM file, or is a long Base64 that names no file or folder.
+    /// Returns [`PemError::NoPath`] if `path` has a part of a PEM file, or looks like one and names no file or folder.
     pub fn check_path(path: &Path) -> Result<(), PemError> {
         let text = path.to_string_lossy();
         let is_base64 = |it: char| it.is_ascii_alphanumeric() || "+/= ".contains(it);
         let leads_somewhere = || path.ancestors().any(|it| it.parent().is_some() && it.exists());
-        let is_body = text.len() >= LINE_BYTES && text.chars().all(is_base64) && !leads_somewhere();
+        let is_body = text.len() >= LINE_BYTES && text.chars().all(is_base64);
+        // Damage can leave nothing of a section's first line but some of its dashes.
+        let is_remnant = (is_body || text.contains("---")) && !leads_somewhere();
         let marks = ["--BEGIN", "--END", "PRIVATE KEY", BEGIN_IN_BASE64, "\n"];
-        let is_content = is_body || marks.iter().any(|mark| text.contains(mark));
+        let is_content = is_remnant || marks.iter().any(|mark| text.contains(mark));
         if is_content { Err(PemError::NoPath) } else { Ok(()) }
     }
 

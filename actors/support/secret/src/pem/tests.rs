@@ -81,9 +81,11 @@ fn an_unusable_file_gets_an_error_that_names_the_cause() {
 #[test]
 fn the_content_of_a_file_is_no_path() {
     let key = section("PRIVATE KEY");
-    for content in [&key, &key.replace('\n', " "), BODY, &BODY.replace('\n', "")] {
+    let damaged = format!("-----RIVATE KEY-----{}", &BODY[..20]);
+    for content in [&key, &key.replace('\n', " "), BODY, &BODY.replace('\n', ""), &damaged] {
         assert_eq!(Pem::check_path(Path::new(content)), Err(PemError::NoPath));
     }
     assert_eq!(Pem::check_path(Path::new("/run/secrets/private key.pem")), Ok(()));
     assert_eq!(Pem::check_path(&std::env::temp_dir().join("missing".repeat(10))), Ok(()));
+    assert_eq!(Pem::check_path(&std::env::temp_dir().join("a---key.pem")), Ok(()));
 }
