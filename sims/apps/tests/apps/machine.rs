@@ -25,6 +25,9 @@ struct Steps(BTreeSet<String>);
 /// The step of a script that has panicked. The world would only start it again.
 const FAILED: &str = "failed";
 
+/// The message of a panic by which a test lets an actor fail.
+pub(crate) const PLANNED: &str = "a planned failure";
+
 impl Machine {
     pub(crate) fn host(&self) -> &Host {
         &self.host
@@ -107,7 +110,7 @@ where
             let outcome = build(World::new(0)).run();
             assert!(outcome.ok, "{outcome}");
         }
-        seeds => umbel_sims::check(|world| build(world).seeds(seeds)),
+        seeds => umbel_sims::check(|world| build(world).allow_panics(PLANNED).seeds(seeds)),
     }
 }
 

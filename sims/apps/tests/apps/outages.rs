@@ -15,7 +15,7 @@ use umbel::services::{CallContext, Handle, Method, Methods, Service, ServiceHost
 use umbel::{App, Strategy};
 use umbel_testkit::agents::{MINUTE, lenient, say};
 
-use crate::machine::{on_machines, stop};
+use crate::machine::{PLANNED, on_machines, stop};
 
 const SERVICES: [&str; 4] = ["users", "catalog", "orders", "invoices"];
 
@@ -77,7 +77,7 @@ struct Clerk(Shop);
 #[umbel::actor(remote)]
 impl Clerk {
     pub fn read(&self) {
-        self.0.query().unwrap();
+        self.0.query().expect(PLANNED);
     }
 }
 
