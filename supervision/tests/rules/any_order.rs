@@ -165,7 +165,9 @@ impl World {
     fn pass(&mut self, time: Duration) {
         let since = self.now.max(self.waits_until);
         self.now += time;
-        if self.incarnations.keys().any(|id| self.ledger.is_doomed(*id)) {
+        // Under one-for-one, a requested restart dooms a child too, but holds up no other one.
+        let is_group = self.config.strategy != Strategy::OneForOne;
+        if is_group && self.incarnations.keys().any(|id| self.ledger.is_doomed(*id)) {
             self.uncounted += self.now.saturating_sub(since);
         }
     }
