@@ -147,6 +147,9 @@ impl Leader<'_> {
                 self.clients.lock().set_feed(&from.node, self.feed(from.clone(), after));
                 continue;
             }
+            if is_admitted && let Request::Renew(session) = request {
+                self.clients.lock().set_renewal(&from.node, session);
+            }
             let node = from.node.clone();
             let reply = move |answer| drop(self.links.send(&from, Packet::Answer { id, answer }));
             let factor = if matches!(request, Request::Renew(_)) { 2 } else { 1 };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio_util::task::AbortOnDropHandle;
-use umbel_grants::SESSIONS_MAX;
+use umbel_grants::{SESSIONS_MAX, SessionId};
 use umbel_protocol::NodeName;
 
 use crate::table::packet::Path;
@@ -25,6 +25,8 @@ struct Client {
     at: Duration,
     via: Option<NodeName>,
     id: u64,
+    /// The session of the node's last renewal, if that came through a relay.
+    relayed_session: Option<SessionId>,
     feed: Option<AbortOnDropHandle<()>>,
 }
 
@@ -55,6 +57,20 @@ impl Clients {
         if let Some(client) = self.clients.get_mut(node) {
             client.feed = Some(feed);
         }
+    }
+
+    /// Records that the last request of an admitted node renews a session.
+    pub(super) fn set_renewal(&mut self, node: &NodeName, session: SessionId) {
+        if let Some(client) = self.clients.get_mut(node) {
+            client.relayed_session = client.via.is_some().then_some(session);
+        }
+    }
+
+    /// Returns whether a node renews this session through a relay. Its next process has the same name, and another session.
+    pub(super) fn renews_through_relay(&self, node: &NodeName, session: SessionId) -> bool {
+        self.clients
+            .get(node)
+            .is_some_and(|it| it.via.is_some() && it.relayed_session == Some(session))
     }
 
     /// Returns whether the last request of a node came through a relay.
@@ -89,6 +105,23 @@ mod tests {
             assert_eq!(clients.admit(Duration::ZERO, path, id), is_admitted, "{id}");
             assert_eq!(clients.is_relayed(&path.node), is_relayed, "{id}");
         }
+    }
+
+    #[test]
+    fn the_relayed_requests_of_a_new_process_do_not_speak_for_the_session_of_the_old_one() {
+        let (mut clients, relayed, now) = (Clients::default(), relayed("x"), Duration::ZERO);
+        let (node, old, new) = (&relayed.node, SessionId(5), SessionId(9));
+        assert!(clients.admit(now, &Path::direct(node.clone()), 1));
+        clients.set_renewal(node, old);
+
+        assert!(clients.admit(now, &relayed, u64::MAX / 2));
+        assert!(!clients.renews_through_relay(node, old));
+        clients.set_renewal(node, new);
+        assert!(!clients.renews_through_relay(node, old));
+        assert!(clients.renews_through_relay(node, new));
+
+        assert!(clients.admit(now, &Path::direct(node.clone()), u64::MAX / 2 + 1));
+        assert!(!clients.renews_through_relay(node, new));
     }
 
     #[test]

@@ -21,8 +21,8 @@ impl Leader<'_> {
         let mut suspects = self.links.suspects.borrow().clone();
         // A node that renews through a relay runs, also if that relay is no witness.
         suspects.retain(|id| {
-            !responsive.contains(id)
-                || !self.clients.lock().is_relayed(&table.sessions()[id].enrolment.node.name)
+            let node = || &table.sessions()[id].enrolment.node.name;
+            !responsive.contains(id) || !self.clients.lock().renews_through_relay(node(), *id)
         });
         responsive.retain(|id| !suspects.contains(id));
         let is_known = |id| responsive.contains(id) || suspects.contains(id);
