@@ -103,8 +103,9 @@ pub(super) fn world(seed: u64) -> World {
             } else {
                 Duration::ZERO
             });
-            let second_outage = second_outage_ms(&plan).filter(|_| has_voters);
-            let pause_max_ms = second_outage.map_or(pause_max_ms, |ms| ms + LEASE_PAUSE_MS);
+            let after_outage_ms = if has_voters { LEASE_PAUSE_MS } else { pause_max_ms };
+            let pause_max_ms =
+                second_outage_ms(&plan).map_or(pause_max_ms, |ms| ms + after_outage_ms);
             if pause.as_millis() > pause_max_ms + move_ms + stall_ms(&plan) {
                 Err(format!("actors have paused for {pause:?}"))
             } else {
@@ -131,7 +132,8 @@ fn loses_power(plan: &Plan) -> bool {
 
 /// Returns the longest time for which an explored fault stops a node. The plan does not name that node.
 ///
-/// If it is not the victim, three voters can lack a majority for that time, and the failover may wait for the lease afterwards.
+/// A machine without power refuses no dial, so its peers learn of its end only at its restart. If it is not the victim, three
+/// voters can lack a majority for that time, and the failover may wait for the lease afterwards.
 fn second_outage_ms(plan: &Plan) -> Option<u128> {
     let down_ms = |(_, fault): (u64, &AnyFault)| match fault {
         AnyFault::Process(ProcessFault::Interrupt {
