@@ -8,6 +8,7 @@ use tokio::io::AsyncWriteExt;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::task;
 use umbel_actors::{Address, TellError};
+use umbel_observe::__private::Mismatch;
 use umbel_protocol::{Hello, Lane, Refusal};
 
 use crate::context::NodeContext;
@@ -110,12 +111,16 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
     let Connection { mut stream, peer, address, proof } = match incoming.handshake().await {
         Ok(connection) => connection,
         Err(why) => {
-            let cause = match &why {
-                TransportError::CertificateRefused { .. } => "certificate",
-                TransportError::RefusedByPeer { .. } => "our-certificate",
-                _ => "tls",
+            let (cause, mismatch) = match &why {
+                TransportError::CertificateRefused { .. } => {
+                    ("certificate", Some(Mismatch::Certificate))
+                }
+                TransportError::RefusedByPeer { .. } => {
+                    ("our-certificate", Some(Mismatch::Certificate))
+                }
+                _ => ("tls", None),
             };
-            return context.refusals.note(cause, &why);
+            return context.refusals.note_with(cause, mismatch, &why);
         }
     };
     let hello = match greeting::receive_hello(&mut stream).await {
@@ -128,7 +133,8 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
     if welcome.is_ok()
         && let Some(why) = greeting::clock_ahead(context, &hello.node)
     {
-        context.refusals.note("clock", &format!("{peer} at {address}: {why}"));
+        let text = format!("{peer} at {address}: {why}");
+        context.refusals.note_with("clock", Some(Mismatch::Clock), &text);
         return answer(stream, Answer::Declined(why)).await;
     }
     let verdict = match welcome {
@@ -176,11 +182,24 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
             if is_usual(&refusal) {
                 tracing::debug!(target: "umbel", %peer, %refusal, "refused");
             } else {
-                context.refusals.note(refusal.cause(), &format!("{peer} at {address}: {refusal}"));
+                let peer = format!("{peer} at {address}");
+                let text = format!("{peer}: {refusal}");
+                context.refusals.note_with(refusal.cause(), mismatch(&refusal, peer), &text);
             }
             answer(stream, Answer::Refused(refusal)).await;
         }
     }
+}
+
+/// Returns the mismatch behind a refusal of `peer`, unless the refusal can pass by itself.
+fn mismatch(refusal: &Refusal, peer: String) -> Option<Mismatch> {
+    Some(match refusal {
+        Refusal::WrongCluster { .. } | Refusal::NotYourCertificate { .. } => Mismatch::Certificate,
+        Refusal::NameTaken { .. } | Refusal::Fenced { .. } => Mismatch::Name { peer },
+        Refusal::Protocol { .. } | Refusal::Codec { .. } => Mismatch::Release,
+        Refusal::TooManyPeers { .. } => Mismatch::TooManyPeers,
+        _ => return None,
+    })
 }
 
 /// Sends the reason for a refusal, and closes the connection.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use umbel_protocol::{PeersConfig, PeersConfigError, ReplicaLimits};
 
 use crate::builder::StartError;
-use crate::context::PROTOCOL;
 use crate::lane::{FRAME_BYTES_MAX, LaneBounds};
 use crate::topics::TOPICS_DEFAULT;
 
@@ -57,10 +56,6 @@ pub struct NodeConfig {
     /// This setting applies to the node's default TCP transport. Configure any other transport
     /// directly, for example with [`TcpTransport::busy_poll`](crate::TcpTransport::busy_poll).
     pub busy_poll: bool,
-    /// A setting without effect, which stays for programs that list all fields. The start logs a warning
-    /// unless it has its default.
-    #[doc(hidden)]
-    pub protocol_max: u16,
 }
 
 impl Default for NodeConfig {
@@ -74,7 +69,6 @@ impl Default for NodeConfig {
             handshakes_max: 64,
             link_age_max: Duration::from_secs(24 * 60 * 60),
             busy_poll: true,
-            protocol_max: PROTOCOL.max,
         }
     }
 }
@@ -102,7 +96,7 @@ impl NodeConfig {
         }
     }
 
-    /// Checks that each value is within its limits, and warns of one that is ignored.
+    /// Checks that each value is within its limits.
     pub(crate) fn check(&self) -> Result<(), StartError> {
         self.peers.check()?;
         let zero = [
@@ -122,13 +116,6 @@ impl NodeConfig {
         let age = self.link_age_max;
         if !(Self::LINK_AGE_LEAST..=Self::LINK_AGE_MOST).contains(&age) {
             return Err(StartError::LinkAge(age));
-        }
-        if self.protocol_max != PROTOCOL.max {
-            tracing::warn!(
-                target: "umbel",
-                "`protocol_max` is {}, but this node uses only protocol version {PROTOCOL}: remove the setting",
-                self.protocol_max
-            );
         }
         Ok(())
     }

@@ -42,7 +42,7 @@ use crate::topics::{Backlogs, HeldCredit, Interests, Losses, Sink};
 /// Raise `max` when a change to the protocol, or to its limits, would make an older node
 /// misinterpret a message; see the test `each_protocol_version_has_its_constants`. Keep `min` at
 /// the version of the previous release.
-pub(crate) const PROTOCOL: VersionRange = VersionRange { min: 4, max: 4 };
+pub(crate) const PROTOCOL: VersionRange = VersionRange { min: 5, max: 5 };
 
 /// Interval at which tasks that wait for a lane check it again.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -241,7 +241,6 @@ impl NodeContext {
     }
 
     pub(crate) fn add_link(&self, peer: &NodeId, control: ControlSender) {
-        control.send_empty_maps(&self.me());
         self.interests.link_up(self.peer(peer), control.clone());
         self.rooms.set_link(peer, Some(control.clone()));
         self.controls.lock().insert(peer.clone(), control);

@@ -23,7 +23,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, Reply, Timer};
-use umbel_observe::__private::{Peering, stall_of};
+use umbel_observe::__private::Peering;
 use umbel_protocol::{
     Control, Endpoint, Hello, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers, PeersInput,
     PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
@@ -365,8 +365,7 @@ impl Turn<'_> {
                 continue;
             };
             metrics::counter!("umbel_lanes_stalled_total", "lane" => lane.to_string()).increment(1);
-            let why = format!("{} for {time:?} while pings were answered", stall_of(lane));
-            self.step(PeersInput::LinkDown { link: id, why: LinkEnd::Broken(Reason::cut(why)) });
+            self.step(PeersInput::LinkDown { link: id, why: LinkEnd::Stalled { lane, time } });
         }
     }
 
@@ -461,11 +460,11 @@ impl Turn<'_> {
             let farewell = match why {
                 LinkEnd::Leaving => link.say_goodbye(),
                 LinkEnd::Goodbye => link.answer_goodbye(),
-                LinkEnd::Untrusted(_) | LinkEnd::Aged | LinkEnd::Replaced { .. } => {
-                    link.close_with_reason(Reason::cut(why.to_string()))
-                }
                 // The control lane still works, so the peer can learn the reason.
-                LinkEnd::Broken(why) if link.has_stalled() => link.close_with_reason(why.clone()),
+                LinkEnd::Untrusted(_)
+                | LinkEnd::Aged
+                | LinkEnd::Stalled { .. }
+                | LinkEnd::Replaced { .. } => link.close_with_reason(why.clone()),
                 _ => return link.tear_down(),
             };
             self.links.farewells.retain(|farewell| !farewell.is_finished());

@@ -134,9 +134,6 @@ pub enum PacketError {
     /// No link to the peer is up.
     #[error("the node is not linked with the peer")]
     NotLinked,
-    /// The peer is too old for extensions. This error does not occur, because such a peer cannot link.
-    #[error("the peer is too old for extensions: update it")]
-    TooOld,
     /// More than 1 MiB waits to be written to the peer's control lane.
     #[error("too much is queued for the peer: send the packet again later")]
     Full,

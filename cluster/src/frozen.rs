@@ -1,9 +1,9 @@
-//! A check that today's bytes are those of earlier releases.
+//! A check that the bytes between nodes change only with the protocol version.
 
-/// Encoded values, each with its name and the bytes that the first release wrote for it.
+/// Encoded values, each with its name and the bytes that the protocol has for it.
 pub(crate) type Frozen<'a> = [(&'a str, Vec<u8>, &'a str)];
 
-/// Checks that nodes of earlier releases can still read these bytes.
+/// Checks that other nodes of this protocol version can still read these bytes.
 #[track_caller]
 pub(crate) fn assert_frozen(encoded: &Frozen<'_>) {
     let changed = encoded.iter().filter_map(|(name, bytes, frozen)| {
@@ -13,7 +13,7 @@ pub(crate) fn assert_frozen(encoded: &Frozen<'_>) {
     let changed: String = changed.collect();
     assert!(
         changed.is_empty(),
-        "nodes of earlier releases would refuse these bytes. Keep the encoding, and send additions only \
+        "other nodes of this version would refuse these bytes. Keep the encoding, and send additions only \
          over links whose protocol version has them:\n{changed}"
     );
 }

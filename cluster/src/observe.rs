@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use umbel_actors::__private::inspect::TopicReading;
 use umbel_actors::__private::task;
 use umbel_actors::Address;
-use umbel_observe::__private::{Lateness, NodeFacts, ObservedNode, Peering};
+use umbel_observe::__private::{Lateness, NodeFacts, ObservedNode, Peering, RefusalReading};
 use umbel_observe::{Observe, Observer};
 use umbel_protocol::{NodeId, Registry};
 
@@ -90,8 +90,8 @@ impl ObservedNode for Observed {
         sinks.iter().filter_map(Weak::upgrade).map(|sink| sink.read()).collect()
     }
 
-    fn refusals(&self) -> Vec<(&'static str, u64, String)> {
-        self.node.context().refusals.latest()
+    fn refusals(&self) -> Vec<RefusalReading> {
+        self.node.context().refusals.readings()
     }
 
     fn lateness(&self) -> Option<Lateness> {
@@ -108,7 +108,7 @@ impl ObservedNode for Observed {
         let sent = self.node.context().send_packet(to, ExtensionName::cut(EXTENSION), packet);
         sent.map_err(|why| match why {
             PacketError::Full | PacketError::TooLarge(_) => "link full",
-            PacketError::NotLinked | PacketError::TooOld => "not linked",
+            PacketError::NotLinked => "not linked",
         })
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_actors::__private::LogThrottle;
+use umbel_observe::__private::{Mismatch, RefusalReading};
 
 /// Minimum time between two log entries for the same cause.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -20,8 +21,8 @@ pub(crate) struct Refusals {
 #[derive(Debug)]
 struct Causes {
     totals: BTreeMap<&'static str, u64>,
-    /// The last text that was logged for each cause.
-    texts: BTreeMap<&'static str, String>,
+    /// The mismatch and the last logged text of each cause that has one.
+    mismatches: BTreeMap<&'static str, (Mismatch, String)>,
     throttle: LogThrottle<&'static str>,
 }
 
@@ -29,7 +30,7 @@ impl Default for Refusals {
     fn default() -> Self {
         let causes = Causes {
             totals: BTreeMap::new(),
-            texts: BTreeMap::new(),
+            mismatches: BTreeMap::new(),
             throttle: LogThrottle::new(PERIOD),
         };
         Self { causes: Mutex::new(causes) }
@@ -39,6 +40,16 @@ impl Default for Refusals {
 impl Refusals {
     /// Counts a refusal, and logs it unless its cause was logged recently.
     pub(crate) fn note(&self, cause: &'static str, why: &dyn fmt::Display) {
+        self.note_with(cause, None, why);
+    }
+
+    /// Notes a refusal. If it shows a mismatch and repeats, `umbel status` reports it.
+    pub(crate) fn note_with(
+        &self,
+        cause: &'static str,
+        mismatch: Option<Mismatch>,
+        why: &dyn fmt::Display,
+    ) {
         metrics::counter!("umbel_refusals_total", "cause" => cause).increment(1);
         let suppressed = {
             let mut causes = self.causes.lock();
@@ -46,7 +57,9 @@ impl Refusals {
             causes.throttle.note(cause, Instant::now())
         };
         if let Some(unsaid) = suppressed {
-            self.causes.lock().texts.insert(cause, why.to_string());
+            if let Some(mismatch) = mismatch {
+                self.causes.lock().mismatches.insert(cause, (mismatch, why.to_string()));
+            }
             tracing::warn!(target: "umbel", cause, unsaid, "refused: {why}");
         }
     }
@@ -56,10 +69,13 @@ impl Refusals {
         self.causes.lock().totals.clone()
     }
 
-    /// Returns each cause with its count and a recent text.
-    pub(crate) fn latest(&self) -> Vec<(&'static str, u64, String)> {
-        let Causes { totals, texts, .. } = &*self.causes.lock();
-        texts.iter().map(|(cause, text)| (*cause, totals[cause], text.clone())).collect()
+    /// Returns the causes that show a mismatch.
+    pub(crate) fn readings(&self) -> Vec<RefusalReading> {
+        let Causes { totals, mismatches, .. } = &*self.causes.lock();
+        let readings = mismatches.clone().into_iter().map(|(cause, (mismatch, text))| {
+            RefusalReading { cause, mismatch, total: totals[cause], text }
+        });
+        readings.collect()
     }
 }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use umbel_protocol::{Incarnation, Lane, LinkEnd};
 
-use crate::compat;
 use crate::observed::LinkReading;
 use crate::path::TcpReading;
 use crate::text::clean;
@@ -100,7 +99,7 @@ fn keep<T>(queue: &mut VecDeque<T>, max: usize, value: T) {
 impl Conduct {
     /// Records the end of the link with an incarnation of the peer.
     pub(crate) fn ended(&mut self, now: Instant, incarnation: Incarnation, why: &LinkEnd) {
-        if let Some(lane) = compat::stalled_lane(why) {
+        if let LinkEnd::Stalled { lane, .. } = *why.original() {
             keep(&mut self.stalls, KEPT_MAX, (now, lane));
         }
         let is_planned =

@@ -60,7 +60,6 @@ fn rows(reading: &Reading, me: &str) -> impl Iterator<Item = DurableKind> {
         nodes: vec![DurableNode {
             node: me.to_owned(),
             runs: it.runs,
-            knows_keys: true,
             shards: it.shards,
             contested: it.contested,
             lost_commits: it.lost_commits,
@@ -172,10 +171,6 @@ impl Observer {
         };
         let mut kind = found.durable.iter_mut().find(|it| it.name == *name);
         if let Some(kind) = kind.as_mut().filter(|_| keys::is_about_keys(request)) {
-            kind.nodes.retain(|it| it.knows_keys);
-            if kind.nodes.is_empty() {
-                return Err(format!("the nodes that know {name:?} are too old for this request"));
-            }
             sort(&mut kind.nodes, |it| ([u64::from(it.runs), 0, 0], &it.node));
         }
         let mut chosen = kind.and_then(|kind| choose(kind, &allows)).map(str::to_owned);

@@ -18,7 +18,6 @@ mod actors;
 mod approvals;
 mod change;
 mod collect;
-mod compat;
 mod conduct;
 mod durable;
 mod events;
@@ -51,8 +50,9 @@ pub use options::{Observe, Permission};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::change::Director;
-    pub use crate::compat::stall_of;
-    pub use crate::observed::{Lateness, LinkReading, NodeFacts, ObservedNode, Peering};
+    pub use crate::observed::{
+        Lateness, LinkReading, Mismatch, NodeFacts, ObservedNode, Peering, RefusalReading,
+    };
     pub use crate::options::run_directories;
     pub use crate::ownership::{
         JournalReading, ObservedOwnership, OwnershipReading, RivalReading, Steering,

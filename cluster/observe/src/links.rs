@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use umbel_protocol::{Endpoint, LinkEnd, NodeId, NodeName, PeerState};
 
-use crate::compat;
 use crate::conduct::Conduct;
 use crate::observed::Peering;
 use crate::observer::Observer;
@@ -41,7 +40,7 @@ impl Contacts {
             LinkEnd::Goodbye => "left",
             LinkEnd::Silent | LinkEnd::Down | LinkEnd::Renewed => "silent",
             LinkEnd::Untrusted(_) | LinkEnd::Violation(_) => "rejected",
-            _ if compat::is_distrust(why) => "rejected",
+            LinkEnd::Parted(end) if matches!(**end, LinkEnd::Untrusted(_)) => "rejected",
             _ => "closed",
         };
         let (contact, now) = (self.0.or_default(peer.name.clone()), Instant::now());
@@ -145,8 +144,6 @@ impl Observer {
                 (state.to_owned(), millis(time), member.is_none());
             row.heard_ms = contact.and_then(|it| it.heard_at).map(|at| millis(at.elapsed()));
             row.error = peer.last_error.as_ref().map(|why| clean(why.as_str()));
-            // That the peer is down is a consequence, and explains nothing.
-            row.error.take_if(|why| compat::is_down(why));
             rows.push(row);
         }
         rows

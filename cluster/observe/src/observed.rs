@@ -21,8 +21,8 @@ pub trait ObservedNode: Send + Sync {
     fn with_registry(&self, read: &mut dyn FnMut(&Registry));
     /// Returns the counters of the first `max` cluster topics.
     fn topics(&self, max: usize) -> Vec<TopicReading>;
-    /// Returns each cause of refusals, its count and a recent text.
-    fn refusals(&self) -> Vec<(&'static str, u64, String)>;
+    /// Returns the refusals that show a mismatch. Those that a port scanner or a lost packet causes show none.
+    fn refusals(&self) -> Vec<RefusalReading>;
     /// Returns the state of the application's runtime, if it is late.
     fn lateness(&self) -> Option<Lateness> {
         None
@@ -35,6 +35,38 @@ pub trait ObservedNode: Send + Sync {
     fn leave(&self, after: Duration);
     /// Returns the runtime for work that can reach the user's code or database.
     fn application(&self) -> &Handle;
+}
+
+/// The refused connections with one cause.
+pub struct RefusalReading {
+    /// The label of the cause in the log and in metrics.
+    pub cause: &'static str,
+    /// The difference between the two nodes.
+    pub mismatch: Mismatch,
+    /// Number of refusals since the start.
+    pub total: u64,
+    /// The text of a recent one.
+    pub text: String,
+}
+
+/// A reason for refusals that lasts until an operator removes it.
+#[derive(Clone, Debug)]
+pub enum Mismatch {
+    /// One node does not accept the other's certificate.
+    Certificate,
+    /// Another process has the peer's name.
+    Name {
+        /// The peer's identity and address.
+        peer: String,
+    },
+    /// The peer's clock is far ahead.
+    Clock,
+    /// The nodes have no common protocol version or codec.
+    Release,
+    /// This node has reached its limit of peers.
+    TooManyPeers,
+    /// The dialled node refuses this one, for a reason that the text has.
+    ByPeer,
 }
 
 /// The parts of a node that never change.

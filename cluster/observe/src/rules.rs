@@ -16,7 +16,6 @@ pub(crate) use self::node::{
     is_near_limit, late, paused, refused, restarts, same_failure, topic_loses, trouble, unhealthy,
 };
 use crate::collect::sort;
-use crate::compat;
 use crate::schema::{Data, Finding, Severity};
 use crate::sorted::SortedMap;
 
@@ -169,8 +168,7 @@ impl Data {
             let has_name =
                 it.subject.starts_with(name) || it.subject.ends_with(&format!("/{name}"));
             // Nodes whose shared log is in a failed database hold no shards, so only their lease names it.
-            let is_database_suspected = name == "database"
-                && it.is_database_suspected.unwrap_or_else(|| compat::is_database_suspected(it));
+            let is_database_suspected = name == "database" && it.is_database_suspected;
             let names_projection = it.rule == "projection_stalled"
                 && self.durable.iter().any(|kind| {
                     kind.name == it.subject && kind.stalled().any(|it| it.name == name)
@@ -208,21 +206,12 @@ mod tests {
     use crate::schema::Item;
 
     #[test]
-    fn the_text_of_a_finding_suspects_the_database_only_if_the_field_is_missing() {
-        for (is_database_suspected, cause, found) in [
-            (Some(true), "", 1),
-            (Some(false), "database", 0),
-            (None, "database", 1),
-            (None, "", 0),
-        ] {
+    fn the_database_leads_to_a_lost_quorum_only_if_the_finding_suspects_it() {
+        for (is_database_suspected, cause, found) in [(true, "", 1), (false, "database", 0)] {
             let finding = Finding::critical("no_quorum", "cluster", String::new()).cause(cause);
             let attention = vec![Finding { is_database_suspected, ..finding }];
             let data = Data { attention, ..Data::default() };
-            assert_eq!(
-                data.findings_on("database").len(),
-                found,
-                "{is_database_suspected:?}, {cause}"
-            );
+            assert_eq!(data.findings_on("database").len(), found, "{is_database_suspected}");
         }
     }
 

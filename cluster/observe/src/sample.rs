@@ -221,12 +221,10 @@ impl Sampler {
     fn sample_counters(&mut self) -> Vec<Finding> {
         let observer = self.observer.clone();
         let (me, now_ms, mut findings) = (observer.me.as_str(), observer.uptime_ms(), Vec::new());
-        for (cause, total, text) in observer.node.refusals() {
-            let streak = self.refusals.or_default(cause);
-            streak.sample(now_ms, total);
-            findings.extend(
-                streak.growth(now_ms).and_then(|times| rules::refused(me, cause, (&text, times))),
-            );
+        for reading in observer.node.refusals() {
+            let streak = self.refusals.or_default(reading.cause);
+            streak.sample(now_ms, reading.total);
+            findings.extend(streak.growth(now_ms).map(|times| rules::refused(me, &reading, times)));
         }
         findings.truncate(1);
 

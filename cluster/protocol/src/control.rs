@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{InterestMessage, Lane, Reason, RegistryMessage};
+use crate::{Lane, LinkEnd, Reason, RegistryMessage};
 
 /// A message on the control lane of a link.
 ///
@@ -25,9 +25,6 @@ pub enum Control {
     Swim(Vec<u8>),
     /// A part or a change of the sender's registry entries.
     Registry(RegistryMessage),
-    /// A part or a change of the topics that the sender has subscribers for. Nodes send only an
-    /// empty one, and announce their subscriptions in a message of their own.
-    Interest(InterestMessage),
     /// Watches an actor of the receiver. When it ends, the receiver reports one [`Ended`].
     Watch {
         /// The watched actor's id on the receiver.
@@ -57,8 +54,8 @@ pub enum Control {
     /// replace its connections, so the other end sends this message.
     Renew(Lane),
     /// The sender closes the link, for the given reason. Pass this to
-    /// [`PeersInput::LinkDown`](crate::PeersInput) as [`LinkEnd::Parted`](crate::LinkEnd).
-    Parting(Reason),
+    /// [`PeersInput::LinkDown`](crate::PeersInput) in a [`LinkEnd::Parted`].
+    Parting(LinkEnd),
 }
 
 /// The reason why a watched actor ended. If its node fails, there is no such message: a

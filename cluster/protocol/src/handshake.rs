@@ -190,7 +190,7 @@ pub struct Welcome {
 /// The purpose of one connection of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Lane {
-    /// Membership, registry, interest, watches and heartbeats. Opened first.
+    /// Membership, registry, subscriptions, watches and heartbeats. Opened first.
     Control,
     /// Messages between actors. Opened once the control lane is accepted.
     Data,

@@ -12,14 +12,13 @@
 //! | [`Peers`] | links and membership: which nodes to dial and to accept, and which are up or down |
 //! | [`Registry`] | the actors that are registered in the cluster, by name and tag |
 //! | [`Checkup`] | health checks of one registered actor |
-//! | [`Interest`] | the nodes that have subscribers for a topic |
 //! | [`Control`] | the messages that these machines exchange on the control lane |
-//! | [`Replica`] | the replicated map on which [`Registry`] and [`Interest`] are built |
+//! | [`Replica`] | the replicated map on which [`Registry`] is built |
 //!
-//! To connect the machines: pass each [`PeersOutput::PeerUp`] to the registry and the interest, and
-//! send the snapshots that they return. Pass the messages that arrive on the new link to them,
-//! together with the peer's [`NodeId`]. Pass each [`PeersOutput::PeerDown`] to them too: they then
-//! remove everything that came from that peer.
+//! To connect the machines: pass each [`PeersOutput::PeerUp`] to the registry, and send the snapshots
+//! that it returns. Pass the messages that arrive on the new link to it, together with the peer's
+//! [`NodeId`]. Pass each [`PeersOutput::PeerDown`] to it too: it then removes everything that came from
+//! that peer.
 //!
 //! ```
 //! use std::time::Duration;
@@ -71,9 +70,7 @@ pub use identity::{
     CLOCKS_APART_MAX, ClusterName, Identity, IdentityError, Incarnation, NAME_BYTES_MAX, NodeId,
     NodeName,
 };
-pub use interest::{
-    Interest, InterestInput, InterestMessage, InterestOutput, InterestView, Topic, TopicView,
-};
+pub use interest::{InterestView, Topic, TopicView};
 pub use load::Load;
 pub use peers::{
     LinkEnd, Member, MemberEvent, MemberState, MemberView, PeerState, PeerView, Peers, PeersConfig,

@@ -38,7 +38,7 @@ pub enum Refusal {
     /// The nodes have no protocol version in common.
     #[error(
         "no common protocol version: the refusing node supports {ours}, the refused one {yours}: \
-         upgrade the older of the two"
+         stop all old nodes, then start the new ones"
     )]
     Protocol {
         /// The versions that the refusing node supports.

@@ -73,15 +73,13 @@ impl Turn<'_> {
                 Ok(())
             }
             Control::Parting(why) => {
-                let why = LinkEnd::Parted(why);
+                let why = LinkEnd::Parted(Box::new(why));
                 return self.step(PeersInput::LinkDown { link: id, why });
             }
             Control::Goodbye => return self.step(PeersInput::Goodbye { link: id }),
             Control::Registry(message) => {
                 context.registry(RegistryInput::Received { from, message })
             }
-            // This map is always empty.
-            Control::Interest(_) => Ok(()),
             Control::Watch { actor, token } => {
                 link.watch(context.actor(actor), token, &self.own);
                 Ok(())

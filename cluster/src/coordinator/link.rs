@@ -234,7 +234,7 @@ impl Link {
 
     /// Closes the link and tells the peer the reason. Nothing more is read from the peer. The
     /// connections stay open until it has closed its side, or for [`CLOSE_TIMEOUT`].
-    pub(super) fn close_with_reason(self, why: Reason) -> AbortOnDropHandle<()> {
+    pub(super) fn close_with_reason(self, why: LinkEnd) -> AbortOnDropHandle<()> {
         self.control.send(&Control::Parting(why));
         self.control.close();
         self.data.close();

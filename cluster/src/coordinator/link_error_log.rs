@@ -98,6 +98,7 @@ impl LinkErrorLog {
         }
         let cause = match why {
             LinkEnd::Broken(_) => "broken",
+            LinkEnd::Stalled { .. } => "stalled",
             LinkEnd::Violation(_) => "violation",
             LinkEnd::Silent => "silent",
             LinkEnd::Fenced { .. } => "fenced",

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 
+use umbel_observe::__private::Mismatch;
 use umbel_protocol::{
     Endpoint, Held, Lane, LinkEnd, LinkId, NodeId, NodeName, PeersInput, Reason, Refusal,
     RegistryInput,
@@ -66,14 +67,23 @@ impl Turn<'_> {
             Err(DialError::Refused { by, refusal }) => {
                 if !is_usual(&refusal) {
                     let why = format!("{by}: {refusal}");
-                    self.shell.context.refusals.note("dial-refused", &why);
+                    let (cause, mismatch) = match refusal {
+                        Refusal::Protocol { .. } => ("dial-protocol", Mismatch::Release),
+                        _ => ("dial-refused", Mismatch::ByPeer),
+                    };
+                    self.shell.context.refusals.note_with(cause, Some(mismatch), &why);
                 }
                 self.step(PeersInput::DialRefused { link, by, refusal });
             }
             Err(why) => {
                 match &why {
                     DialError::Transport(transport) if transport.fault().is_some() => {
-                        self.shell.context.refusals.note("dial-certificate", transport);
+                        let mismatch = Some(Mismatch::Certificate);
+                        self.shell.context.refusals.note_with(
+                            "dial-certificate",
+                            mismatch,
+                            transport,
+                        );
                     }
                     _ => self.links.link_errors.dial_failed(expected.as_ref(), &why),
                 }

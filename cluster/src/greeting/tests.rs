@@ -109,7 +109,7 @@ fn the_encoding_of_refusals_never_changes() {
 fn each_protocol_version_has_its_constants() {
     let limits = Limits::default();
     let shared = (MESSAGE_COSTS_BYTES, limits.depth_max, limits.empty_elements_max, CODEC_ID);
-    assert_eq!((PROTOCOL.min, PROTOCOL.max, shared), (4, 4, (1280, 64, 65_536, 1)));
+    assert_eq!((PROTOCOL.min, PROTOCOL.max, shared), (5, 5, (1280, 64, 65_536, 1)));
 }
 
 /// Exchanges the second part with a peer that sends `theirs`. Also returns the

@@ -1,6 +1,5 @@
 //! The lane for cluster protocol messages between nodes.
 
-mod compat;
 mod window;
 
 use std::sync::Arc;
@@ -53,10 +52,8 @@ pub(crate) struct SentBytes {
 
 /// The first byte of a tagged message. No variant of [`Control`] has this index.
 const TAGGED: u8 = 0x7f;
-const SCHEMAS: u8 = 1;
 const PACKET: u8 = 2;
 const SENT: u8 = 3;
-const WAITING: u8 = 4;
 const HOLDING: u8 = 5;
 const BLOCKED: u8 = 6;
 const SUBSCRIPTIONS: u8 = 7;

@@ -51,7 +51,7 @@ impl<M: RemoteMessage> Instance<M> {
         } else {
             Imported::There(context.peer(found.node))
         };
-        let metadata = found.entry.offered_metadata();
+        let metadata = found.entry.metadata().iter();
         Some(Self {
             name: found.name.clone(),
             node: found.node.clone(),

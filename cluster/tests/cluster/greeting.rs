@@ -7,8 +7,8 @@ use umbel_actors::codec::{self, Limits};
 use umbel_cluster::Connection;
 use umbel_protocol::{Hello, Refusal, VersionRange, Welcome};
 
-/// The versions that a node of 0.1.1 offers.
-pub(crate) const VERSIONS: VersionRange = VersionRange { min: 1, max: 4 };
+/// The versions that a later release may offer.
+pub(crate) const VERSIONS: VersionRange = VersionRange { min: 5, max: 6 };
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {

@@ -177,7 +177,7 @@ async fn a_newer_node_links_with_the_highest_common_version() {
         let mut connection = later.dial().await;
         greeting::send(&mut connection, &hello).await;
         let answer = greeting::receive(&mut connection).await;
-        assert!(matches!(answer, Answer::Welcome(Welcome { protocol: 4, .. })), "{answer:?}");
+        assert!(matches!(answer, Answer::Welcome(Welcome { protocol: 5, .. })), "{answer:?}");
         // The second part of the greeting, with one field that the node does not know.
         connection.stream.write_all(b"umbl\x05\0\0\0\x55\x03new").await.unwrap();
         connection.stream.flush().await.unwrap();

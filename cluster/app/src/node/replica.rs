@@ -59,6 +59,11 @@ pub(super) async fn explain(node: &Node, why: AppError) -> AppError {
             "this replica and the others refuse each other's certificates: its `cluster.secret` must include a secret of the running replicas; {why}"
         ));
     }
+    if node.refusals().contains_key("dial-protocol") {
+        return AppError::Start(format!(
+            "the running replicas have a release of Umbel that cannot link with this one: stop all old nodes, then start the new ones; {why}"
+        ));
+    }
     let own = node.address().unwrap_or_default();
     let seeds = node.peers().await.map(|it| it.seeds).unwrap_or_default();
     // `cluster.dns` also leads a replica to itself.

@@ -57,7 +57,7 @@ impl From<io::Error> for Stop {
     }
 }
 
-/// A way to ask one cluster. If its node ends or is too old for a request, it asks another local node of the cluster.
+/// A way to ask one cluster. If its node ends, it asks another local node of the cluster.
 #[derive(Clone, Debug)]
 pub struct Client(Way, Option<watch::Receiver<Ledger>>);
 
@@ -151,16 +151,6 @@ impl Client {
                         current.lock().await.clone_from(&other.socket);
                         ask(&other.socket).await
                     }
-                    Ok(refusal) if nodes.len() > 1 && is_too_old(&refusal) => {
-                        for other in nodes.iter().filter(|it| it.socket != socket) {
-                            match ask(&other.socket).await {
-                                Ok(line) if is_too_old(&line) => {}
-                                Err(_) if request.change.is_empty() => {}
-                                outcome => return outcome,
-                            }
-                        }
-                        Ok(refusal)
-                    }
                     outcome => outcome,
                 }
             }
@@ -178,15 +168,6 @@ impl Client {
             None => Ok(answer),
         }
     }
-}
-
-/// Returns whether a node has refused a request because it does not know its kind. It has then changed nothing.
-pub(crate) fn is_unknown_request(refusal: &str) -> bool {
-    ["`get` must be", "`change` must be"].iter().any(|it| refusal.starts_with(it))
-}
-
-fn is_too_old(line: &str) -> bool {
-    Answer::error_in(line).is_some_and(|why| is_unknown_request(&why))
 }
 
 fn unreachable(socket: &Path, why: &io::Error) -> Stop {

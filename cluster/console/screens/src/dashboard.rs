@@ -277,8 +277,8 @@ impl Site {
             None => plain(status, why),
         };
         let mut request = match place::request(kind, query) {
-            _ if !Request::kinds().contains(&kind) => {
-                return refuse(404, &format!("the views are {}", Request::kinds().join(", ")));
+            _ if !Request::KINDS.contains(&kind) => {
+                return refuse(404, &format!("the views are {}", Request::KINDS.join(", ")));
             }
             Ok(request) => request,
             Err(why) => return refuse(400, why),

@@ -7,7 +7,7 @@ use futures_util::future::LocalBoxFuture;
 use umbel_observe::schema::Request;
 use umbel_observe::text::clean;
 
-use crate::client::{Stop, is_unknown_request};
+use crate::client::Stop;
 use crate::tool::{Listing, Target};
 
 /// A command for entities or for their balancing.
@@ -181,23 +181,11 @@ impl Consent {
         let prompt = format!("{}, type {}", clean(&aim), clean(&request.name));
         let prompt = move |cluster: &str| format!("In the cluster {cluster}, to {prompt}");
         Box::pin(self.target.session(request, directories, async move |session| {
-            session.change(self.yes, &prompt).await.map_err(explain)
+            session.change(self.yes, &prompt).await
         }))
     }
 }
 
-/// Explains the refusal of a node that does not know the request. These commands send only valid ones.
-fn explain(stop: Stop) -> Stop {
-    match is_unknown_request(&stop.message) {
-        true => Stop::usage(
-            "the node that was asked is too old for this command; ask one of a later release",
-        ),
-        false => stop,
-    }
-}
-
 pub(crate) fn show(request: Request, target: Target, directories: Vec<PathBuf>) -> Running {
-    Box::pin(target.session(request, directories, async |session| {
-        session.print().await.map(drop).map_err(explain)
-    }))
+    Box::pin(target.session(request, directories, async |session| session.print().await.map(drop)))
 }

@@ -14,13 +14,13 @@ fn drawn(answer: &str, width: usize) -> Vec<(String, Vec<String>)> {
             terminal::lines(&screen, width).iter().map(|line| line.plain(width)).collect(),
         )
     };
-    Request::kinds().into_iter().map(draw).collect()
+    Request::KINDS.into_iter().map(draw).collect()
 }
 
 #[test]
 fn each_text_of_the_terminal_is_on_the_page() {
     let mut answer = Answer::parse(ANSWER).unwrap();
-    for kind in Request::kinds().into_iter().rev() {
+    for kind in Request::KINDS.into_iter().rev() {
         if kind == "cluster" {
             // In this view the terminal has the queues where the page has the map.
             answer.data.actors.clear();

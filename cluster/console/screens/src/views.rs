@@ -84,9 +84,9 @@ fn cost(data: &Data) -> String {
     percent.map(|it| format!(" The busiest observer uses {it:.1} % of a core.")).unwrap_or_default()
 }
 
-/// Returns a screen with a message only. Advice after a semicolon becomes its second line.
-pub(crate) fn message(request: &Request, message: &str) -> Screen {
-    let (headline, detail) = message.rsplit_once("; ").unwrap_or((message, ""));
+/// Returns a screen with one sentence only. The line breaks at its last semicolon.
+pub(crate) fn message(request: &Request, sentence: &str) -> Screen {
+    let (headline, detail) = sentence.rsplit_once("; ").unwrap_or((sentence, ""));
     Screen {
         request: request.clone(),
         headline: headline.to_owned(),

@@ -249,9 +249,8 @@ impl Bounds {
 fn failure(why: &ConfigError, file: &Path) -> Failure {
     // Replace serde's type names, which mean nothing to users.
     let message = why.to_string().replace("expected usize", "expected a whole number from 0 on");
-    let item = if message.to_lowercase().contains("allow") { "restart" } else { "10.0.0.1:7401" };
     let message =
-        message.replace("expected a sequence", &format!("expected a list, as in [{item:?}]"));
+        message.replace("expected a sequence", r#"expected a list, as in ["one", "another"]"#);
     match why {
         ConfigError::Read { file, why } => Failure::new(
             format!("could not read the configuration {file}: {why}"),

@@ -1,15 +1,13 @@
 //! The commands for voters, entities and balancing, against nodes with real disks and sockets.
 
 use std::future::pending;
-use std::io::{BufRead, BufReader, Write};
-use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use umbel_actors::Message;
@@ -246,27 +244,4 @@ fn the_format_is_shown_and_is_raised_only_when_all_nodes_have_it() {
     cluster.until("format", &["format 1", "umbel format raise 2"]);
     cluster.until("format raise 2 --yes 2", &["0: Only nodes with format 2"]);
     cluster.until("format --json", &[r#""format":{"number":2,"newest":2,"lacking":[]"#]);
-}
-
-#[test]
-fn a_command_that_the_first_node_is_too_old_for_goes_to_another_one() {
-    let cluster = Cluster::new(Permission::Format);
-    let _nodes = cluster.start(&["a", "b", "c"]);
-    let old = UnixListener::bind(cluster.path("run/0-0.sock")).unwrap();
-    std::thread::spawn(move || {
-        for mut stream in old.incoming().flatten() {
-            let Some(Ok(request)) = BufReader::new(&stream).lines().next() else { continue };
-            let mut answer = json!({ "v": 1, "kind": "node", "cluster": "shop", "seen_by": "old" });
-            if request.contains("raise_format") {
-                answer["error"] = "`change` must be leave, restart or reload".into();
-            } else if request.contains("format") {
-                answer["error"] = "`get` must be one of status, why".into();
-            }
-            let _ = writeln!(stream, "{answer}");
-        }
-    });
-    cluster.until("format --node old", &["2: ", "too old for this command"]);
-    cluster.until("format", &["0: The ownership table has format"]);
-    cluster.until("format raise 2 --yes 2", &["0: Only nodes with format 2"]);
-    cluster.until("format --json", &[r#""format":{"number":2"#]);
 }

@@ -113,7 +113,7 @@ fn unacknowledged_data_is_a_stall_only_while_the_control_lane_is_acknowledged() 
 #[test]
 fn stalls_are_kept_within_their_bound_and_reported_for_a_minute() {
     let mut watched = Watched::new();
-    let why = LinkEnd::Parted(Reason::cut("the connection broke: the bulk lane stalled"));
+    let why = LinkEnd::Parted(Box::new(LinkEnd::Stalled { lane: Lane::Bulk, time: SECOND * 4 }));
     assert_eq!(watched.lose(&why).stalls, Some((1, Lane::Bulk, SECOND)));
     (0..20).for_each(|_| _ = watched.lose(&why));
     assert_eq!(watched.pass(58).stalls, Some((KEPT_MAX as u64, Lane::Bulk, SECOND * 59)));

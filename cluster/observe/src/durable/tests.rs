@@ -35,17 +35,15 @@ fn dead_letters_are_reported_once_by_the_latest_survey() {
 }
 
 #[test]
-fn a_merged_finding_keeps_the_number_of_unlisted_cases_also_without_its_field() {
+fn a_merged_finding_keeps_the_number_of_unlisted_cases() {
     let note = " This node has at least 12 more such cases, not listed.";
-    for unlisted in [Some(12), None] {
-        let kind = row("a", true, (1, 0, 0));
-        let mut attention = rules::durable::of_node(&kind);
-        attention[0].cause.push_str(note);
-        attention[0].unlisted = unlisted;
-        let mut data = Data { attention, durable: vec![kind], ..Data::default() };
-        rules::durable::merge(&mut data);
-        assert_eq!(data.attention[0].cause.matches(note).count(), 1, "{unlisted:?}");
-    }
+    let kind = row("a", true, (1, 0, 0));
+    let mut attention = rules::durable::of_node(&kind);
+    attention[0].cause.push_str(note);
+    attention[0].unlisted = Some(12);
+    let mut data = Data { attention, durable: vec![kind], ..Data::default() };
+    rules::durable::merge(&mut data);
+    assert_eq!(data.attention[0].cause.matches(note).count(), 1);
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! The rules on durable actors. All nodes see the same database, so their findings are merged.
 
-use crate::compat;
 use crate::schema::{Data, DurableKind, DurableNode, Finding, Projection};
 use crate::text::{count, quoted, some, span};
 
@@ -55,7 +54,7 @@ pub(crate) fn merge(data: &mut Data) {
             ("projection_stalled", Some(kind)) => projection_stalled(kind)?,
             _ => return Some(finding),
         };
-        current.note_unlisted(finding.unlisted.or_else(|| compat::unlisted(&finding)).unwrap_or(0));
+        current.note_unlisted(finding.unlisted.unwrap_or(0));
         Some(Finding { since: finding.since, nodes: finding.nodes, ..current })
     }));
 }
@@ -175,7 +174,8 @@ fn paused_mail(kind: &DurableKind) -> Option<Finding> {
 
 /// Only the rows of all nodes show that none runs a kind.
 fn not_run(kind: &DurableKind) -> Option<Finding> {
-    if let Some(name) = compat::misplaced_kind(&kind.name) {
+    // The survey of a database lists the mail of a kind that runs on another one under this name.
+    if let Some(name) = kind.name.strip_suffix(" (other database)") {
         let title =
             format!("The durable actors {name} have mail in a database that they do not use.");
         let finding = waiting(kind, title)?

@@ -3,7 +3,7 @@
 use umbel_actors::__private::inspect::{FailingTask, Occupant, Trouble};
 use umbel_protocol::SeedView;
 
-use crate::observed::Lateness;
+use crate::observed::{Lateness, Mismatch, RefusalReading};
 use crate::schema::{Actor, Child, Finding, Letter, Link, Time};
 use crate::text::{clean, count, list, millis, number, quoted, short_type, span};
 
@@ -220,43 +220,44 @@ pub(crate) fn late(node: &str, lateness: &Lateness) -> Finding {
     finding.about(node, &[node])
 }
 
-/// Judges refusals that repeat. Those that a port scanner or a lost packet causes are no finding.
-pub(crate) fn refused(node: &str, cause: &str, (text, times): (&str, u64)) -> Option<Finding> {
-    let (why, next) = match cause {
-        "certificate"
-        | "our-certificate"
-        | "dial-certificate"
-        | "wrong-cluster"
-        | "not-your-certificate" => (
+/// Explains refusals that repeat.
+pub(crate) fn refused(node: &str, reading: &RefusalReading, times: u64) -> Finding {
+    let RefusalReading { cause, mismatch, text, .. } = reading;
+    let (why, next) = match mismatch {
+        Mismatch::Certificate => (
             "One side does not accept the other's certificate.",
             "Compare the cluster, authority and dates of both certificates: `umbel certs show FILE`",
         ),
-        "name-taken" | "fenced" | "clock" => (
+        Mismatch::Name { .. } | Mismatch::Clock => (
             "Two processes have the same name, or a clock is wrong.",
             "Stop one of the two processes, or give it another name. Synchronise the clocks.",
         ),
-        "protocol" | "codec" => {
-            ("The nodes have incompatible versions.", "Upgrade the older node.")
-        }
-        "too-many-peers" => ("The node knows as many peers as it may.", "Raise `peers_max`."),
-        "dial-refused" => {
+        Mismatch::Release => (
+            "The nodes have releases of Umbel that cannot form one cluster.",
+            "Stop all old nodes, then start the new ones.",
+        ),
+        Mismatch::TooManyPeers => ("The node knows as many peers as it may.", "Raise `peers_max`."),
+        Mismatch::ByPeer => {
             ("The node that it dials refuses it.", "Follow the advice in the refusal.")
         }
-        _ => return None,
     };
-    let title = match (cause, text.split_once(": ")) {
-        // The text of these begins with the peer's name and address.
-        ("fenced" | "name-taken", Some((peer, _))) => {
+    let title = match mismatch {
+        Mismatch::Name { peer } => {
             format!("{node} refuses {}: another process has that name.", clean(peer))
+        }
+        Mismatch::Release => {
+            format!(
+                "{node} cannot link with another release of Umbel: stop all old nodes, then start the new ones."
+            )
         }
         _ => format!("Links of {node} are refused ({cause})."),
     };
-    let finding = Finding::warning("links_refused", "cluster", title)
+    Finding::warning("links_refused", "cluster", title)
         .about(node, &[node])
         .cause(why)
         .evidence(format!("{} in a row, such as: {}", count(times, "refusal"), clean(text)))
-        .consequence("The two sides of a refusal exchange no messages. Other links still work.");
-    Some(finding.next(next))
+        .consequence("The two sides of a refusal exchange no messages. Other links still work.")
+        .next(next)
 }
 
 pub(crate) fn alone(node: &str, seeds: &[SeedView], links: &[Link]) -> Option<Finding> {
@@ -327,13 +328,10 @@ pub(crate) fn certificate(node: &str, dates: std::ops::Range<Time>, now: Time) -
 pub(crate) fn trouble(node: &str, view: &str, trouble: Trouble) -> Finding {
     let Trouble { rule, title, cause, evidence, consequence, next, is_database_suspected } =
         trouble;
-    Finding {
-        is_database_suspected: Some(is_database_suspected),
-        ..Finding::critical(rule, view, title)
-    }
-    .about(node, &[node])
-    .cause(cause)
-    .evidence(evidence)
-    .consequence(consequence)
-    .next(next)
+    Finding { is_database_suspected, ..Finding::critical(rule, view, title) }
+        .about(node, &[node])
+        .cause(cause)
+        .evidence(evidence)
+        .consequence(consequence)
+        .next(next)
 }

@@ -62,9 +62,6 @@ pub struct DurableNode {
     pub failure: Option<String>,
     /// The time for which its calls of the database have failed, if they do.
     pub outage_ms: Option<u64>,
-    /// Whether its release knows pauses and the requests for single actors.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub knows_keys: bool,
 }
 
 /// A stored message to a durable actor.
@@ -190,11 +187,8 @@ impl DurableKind {
     pub(crate) fn absorb(&mut self, other: &mut Self) {
         let is_later =
             other.surveyed_ms_ago.unwrap_or(u64::MAX) < self.surveyed_ms_ago.unwrap_or(u64::MAX);
-        let knows_pauses = |kind: &Self| kind.nodes.iter().any(|it| it.knows_keys);
-        if knows_pauses(other) && (is_later || !knows_pauses(self)) {
-            self.paused = std::mem::take(&mut other.paused);
-        }
         if is_later {
+            self.paused = std::mem::take(&mut other.paused);
             (self.dead, self.late_ms) = (other.dead, other.late_ms);
             self.surveyed_ms_ago = other.surveyed_ms_ago;
             self.projections = std::mem::take(&mut other.projections);

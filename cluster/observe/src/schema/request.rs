@@ -13,7 +13,7 @@ use crate::durable::{KEY_CHANGES, Remedy};
 pub struct Request {
     /// The version of the schema.
     pub v: u32,
-    /// One of [`Request::kinds`].
+    /// One of [`Request::KINDS`].
     pub get: String,
     /// Instead of `get`: `leave`, `restart`, `reload`, `remove_voter`, `admit_voter`, `replace_voter`,
     /// `lead`, `pause_balancing`, `resume_balancing`, `raise_format`, `retry`, `discard`, `pause_mail`,
@@ -65,10 +65,31 @@ pub struct Request {
 }
 
 impl Request {
-    /// The subjects that every node knows. [`Request::kinds`] returns all.
-    pub const KINDS: [&str; 15] = [
-        "status", "why", "cluster", "members", "links", "tree", "actors", "registry", "topics",
-        "letters", "modules", "owned", "events", "history", "node",
+    /// The subjects that can be requested.
+    pub const KINDS: [&str; 23] = [
+        "status",
+        "why",
+        "cluster",
+        "members",
+        "links",
+        "tree",
+        "actors",
+        "registry",
+        "topics",
+        "letters",
+        "modules",
+        "owned",
+        "events",
+        "history",
+        "node",
+        "voters",
+        "entities",
+        "durable",
+        "dead",
+        "keys",
+        "inspect",
+        "approvals",
+        "format",
     ];
 
     /// The kinds of events.
@@ -84,16 +105,6 @@ impl Request {
         "operator",
         "note",
     ];
-
-    /// Returns the subjects that can be requested.
-    #[must_use]
-    pub fn kinds() -> Vec<&'static str> {
-        [
-            &Self::KINDS[..],
-            &["voters", "entities", "durable", "dead", "keys", "inspect", "approvals", "format"],
-        ]
-        .concat()
-    }
 
     /// Returns a request for the whole answer on a subject.
     #[must_use]
@@ -136,8 +147,8 @@ impl Request {
         let is_unknown = |kind: &String| !Self::EVENT_KINDS.contains(&kind.as_str());
         Err(if request.v != VERSION {
             format!("this node knows only version {VERSION}; {example}")
-        } else if request.change.is_empty() && !Self::kinds().contains(&request.get.as_str()) {
-            format!("`get` must be one of {}", Self::kinds().join(", "))
+        } else if request.change.is_empty() && !Self::KINDS.contains(&request.get.as_str()) {
+            format!("`get` must be one of {}", Self::KINDS.join(", "))
         } else if !["", "waiting", "rate", "stuck"].contains(&request.by.as_str()) {
             "`by` must be waiting, rate or stuck".to_owned()
         } else if request.kinds.iter().any(is_unknown) {

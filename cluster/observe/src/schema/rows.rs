@@ -47,8 +47,8 @@ pub struct Finding {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unlisted: Option<u64>,
     /// Whether the database is a likely cause, although it is not the subject.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) is_database_suspected: Option<bool>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_database_suspected: bool,
 }
 
 /// A node.

@@ -105,19 +105,24 @@ impl Peers {
     }
 
     /// Records a failed dial, and sets the delay before the next one.
-    pub(super) fn back_off(&mut self, cx: &mut StepContext, target: &Target, error: Reason) {
+    pub(super) fn back_off(
+        &mut self,
+        cx: &mut StepContext,
+        target: &Target,
+        error: Option<Reason>,
+    ) {
         let random = cx.rng.next();
         match target {
             Target::Seed(endpoint) => {
                 if let Some(seed) = self.roster.seeds.get_mut(endpoint) {
-                    seed.last_error = Some(error);
+                    seed.last_error = error;
                     seed.backoff.failed(&self.config, cx.now, random);
                 }
             }
             Target::Peer(name) => {
                 if let Some(peer) = self.roster.peers.get_mut(name) {
                     // If another dial has succeeded in the meantime, there is no error to report.
-                    peer.last_error = peer.link.is_none().then_some(error);
+                    peer.last_error = error.filter(|_| peer.link.is_none());
                     peer.backoff.failed(&self.config, cx.now, random);
                 }
             }
@@ -126,7 +131,7 @@ impl Peers {
 
     pub(super) fn dial_failed(&mut self, cx: &mut StepContext, link: LinkId, reason: Reason) {
         if let Some(dial) = self.take_dial(link) {
-            self.back_off(cx, &dial.target, reason);
+            self.back_off(cx, &dial.target, Some(reason));
         }
     }
 
@@ -138,7 +143,7 @@ impl Peers {
         refusal: Refusal,
     ) {
         let Some(dial) = self.take_dial(link) else { return };
-        self.back_off(cx, &dial.target, Reason::cut(refusal.to_string()));
+        self.back_off(cx, &dial.target, Some(Reason::cut(refusal.to_string())));
         match refusal {
             Refusal::Over(over) => self.refused_as_down(cx, &by, &over),
             Refusal::Fenced { known } if known >= self.me.incarnation => {

@@ -46,7 +46,7 @@ impl Peers {
                 self.drop_own_seed(cx, &dial.endpoint);
             }
             if !matches!(why, LinkEnd::Replaced { .. }) {
-                self.back_off(cx, &dial.target, Reason::cut(why.to_string()));
+                self.back_off(cx, &dial.target, why.explanation());
             }
             cx.outputs.push(PeersOutput::Close { link, why });
             return;
@@ -143,7 +143,7 @@ impl Peers {
         peer.lost = Some(link.id);
         peer.unlinked_since = cx.now;
         peer.said_goodbye |= why == LinkEnd::Goodbye;
-        peer.last_error = Some(Reason::cut(why.to_string()));
+        peer.last_error = why.explanation();
         // A short-lived link counts as a failure. Otherwise a peer that accepts and then closes
         // each link would be dialled again without a delay. A link that has lasted until one of its
         // lanes stalled is not short-lived: a long delay would cost its peer the membership.

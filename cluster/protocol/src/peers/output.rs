@@ -1,10 +1,14 @@
 //! The outputs of [`Peers`](crate::Peers).
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-use crate::{Endpoint, Held, Incarnation, LinkId, MemberEvent, NodeId, NodeName, Reason, Refusal};
+use crate::{
+    Endpoint, Held, Incarnation, Lane, LinkId, MemberEvent, NodeId, NodeName, Reason, Refusal,
+};
 
 /// An action for the caller of [`Peers::step`](crate::Peers::step). Carry out all actions in the
 /// given order.
@@ -105,6 +109,7 @@ pub enum PeersOutput {
 }
 
 /// The reason why a link ended.
+// This crosses nodes in `Control::Parting`, so variants are only appended.
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum LinkEnd {
     /// The peer left the cluster.
@@ -126,9 +131,17 @@ pub enum LinkEnd {
     /// A connection of the link reached its maximum age and could not be replaced.
     #[error("a connection reached its maximum age and could not be replaced")]
     Aged,
-    /// The peer closed the link, for the given reason.
+    /// A lane delivered nothing while the control lane worked.
+    #[error("the {lane} lane stalled for {time:?} while pings were answered")]
+    Stalled {
+        /// The lane.
+        lane: Lane,
+        /// The time for which it delivered nothing.
+        time: Duration,
+    },
+    /// The peer closed the link, and reported this end of it.
     #[error("the peer closed the link: {0}")]
-    Parted(Reason),
+    Parted(Box<Self>),
     /// A later incarnation of the peer has linked.
     #[error("the peer has a later incarnation: {by}")]
     Fenced {
@@ -154,6 +167,23 @@ pub enum LinkEnd {
     /// The link came up too late, or there is no room for its peer.
     #[error("the link is not needed")]
     Unwanted,
+}
+
+impl LinkEnd {
+    /// Returns the reason of the node that ended the link, which may be the peer.
+    #[must_use]
+    pub fn original(&self) -> &Self {
+        match self {
+            Self::Parted(end) => end,
+            end => end,
+        }
+    }
+
+    /// Returns the text for [`PeerView::last_error`](crate::PeerView::last_error). That the peer is down
+    /// is a consequence, and explains nothing.
+    pub(super) fn explanation(&self) -> Option<Reason> {
+        (*self != Self::Down).then(|| Reason::cut(self.to_string()))
+    }
 }
 
 /// The reason why a seed is not dialled.

@@ -142,6 +142,7 @@ impl Swim {
             | LinkEnd::Silent
             | LinkEnd::Untrusted(_)
             | LinkEnd::Aged
+            | LinkEnd::Stalled { .. }
             | LinkEnd::Parted(_) => self.suspect(now, peer),
             LinkEnd::Replaced { .. }
             | LinkEnd::Leaving

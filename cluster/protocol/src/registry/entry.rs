@@ -22,9 +22,6 @@ pub type Tag = Text<63>;
 /// A metadata value, of at most 255 bytes.
 pub type Detail = Text<255>;
 
-/// The metadata key of a busy actor. [`Health`] can gain no variant that older nodes do not know.
-const BUSY: &str = "$umbel/busy";
-
 /// The key of an entry, unique within its node. An actor can have several names, and a name several
 /// actors.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,6 +46,7 @@ pub struct Entry {
     tags: BTreeSet<Tag>,
     metadata: BTreeMap<Tag, Detail>,
     health: Health,
+    is_busy: bool,
     load: Load,
 }
 
@@ -63,7 +61,14 @@ impl Entry {
     #[must_use]
     pub fn new(message_type: SchemaName) -> Self {
         let (tags, metadata) = (BTreeSet::new(), BTreeMap::new());
-        Self { message_type, tags, metadata, health: Health::default(), load: Load::default() }
+        Self {
+            message_type,
+            tags,
+            metadata,
+            health: Health::default(),
+            is_busy: false,
+            load: Load::default(),
+        }
     }
 
     /// Adds a tag.
@@ -86,33 +91,20 @@ impl Entry {
 
     /// Returns the entry with this health.
     #[must_use]
-    pub fn in_health(mut self, health: Health) -> Self {
-        self.metadata.remove(BUSY);
-        Self { health, ..self }
+    pub fn in_health(self, health: Health) -> Self {
+        Self { health, is_busy: false, ..self }
     }
 
-    /// Returns the entry of an actor that is unhealthy only because a call takes long. An entry
-    /// without room for more metadata is just unhealthy.
-    #[doc(hidden)]
+    /// Returns the entry of an actor that is unhealthy only because a call takes long.
     #[must_use]
-    pub fn busy(mut self) -> Self {
-        if self.metadata.len() < Self::METADATA_MAX {
-            self.metadata.insert(Tag::cut(BUSY), Detail::cut(""));
-        }
-        Self { health: Health::Unhealthy, ..self }
+    pub fn busy(self) -> Self {
+        Self { health: Health::Unhealthy, is_busy: true, ..self }
     }
 
     /// Returns whether the actor is unhealthy only because a call takes long.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        self.metadata.contains_key(BUSY)
-    }
-
-    /// Returns the metadata that the actor was registered with.
-    #[doc(hidden)]
-    pub fn offered_metadata(&self) -> impl Iterator<Item = (&Tag, &Detail)> {
-        self.metadata.iter().filter(|(key, _)| key.as_str() != BUSY)
+        self.is_busy
     }
 
     /// Returns the entry with this load.

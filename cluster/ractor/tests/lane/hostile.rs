@@ -220,7 +220,7 @@ impl Impostor {
     /// Opens a lane of the link, which the node must accept.
     async fn open(&self, lane: Lane) -> Box<dyn ByteStream> {
         let hello = Hello {
-            protocol: VersionRange { min: 4, max: 4 },
+            protocol: VersionRange { min: 5, max: 5 },
             codec: CodecId(codec::CODEC_ID),
             cluster: "shop".parse().unwrap(),
             node: NodeId { name: "c".parse().unwrap(), incarnation: Incarnation(1) },

@@ -1,6 +1,8 @@
+use std::time::Duration;
+
 use umbel_protocol::{
-    Change, Ended, Entry, EntryKey, Health, Incarnation, InterestMessage, Lane, Load, NodeId,
-    Reason, RegistryMessage, Topic,
+    Ended, Entry, EntryKey, Health, Incarnation, Lane, LinkEnd, LinkId, Load, NodeId, Reason,
+    RegistryMessage, Topic,
 };
 
 use super::*;
@@ -34,7 +36,7 @@ fn sent(message: &ControlMessage) -> Vec<u8> {
 }
 
 #[test]
-fn the_encoding_of_control_messages_never_changes() {
+fn control_messages_have_the_bytes_of_their_protocol_version() {
     let core = |message| sent(&ControlMessage::Core(message));
     let origin = || NodeId { name: "a".parse().unwrap(), incarnation: Incarnation(300) };
     let key = || EntryKey { name: "orders".try_into().unwrap(), actor: 7 };
@@ -46,10 +48,8 @@ fn the_encoding_of_control_messages_never_changes() {
     let snapshot =
         RegistryMessage::Snapshot { origin: origin(), version: 9, part: 1, last: true, entries };
     let topic = || Topic::new("news").unwrap();
-    let changes = vec![Change::Put { key: topic(), value: () }, Change::Remove { key: topic() }];
-    let delta = InterestMessage::Delta { origin: origin(), from: 8, to: 9, changes };
-    let request = InterestMessage::SyncRequest { origin: origin(), have: 8 };
     let ended = |why| core(Control::Ended { token: 7, why });
+    let parting = |why| core(Control::Parting(why));
     let subscribed = crate::topics::Subscribed { token: 5, schema: 6, waits: true };
     let changes = vec![(topic(), Some(subscribed)), (topic(), None)];
     assert_frozen(&[
@@ -64,36 +64,41 @@ fn the_encoding_of_control_messages_never_changes() {
         (
             "registry",
             core(Control::Registry(snapshot)),
-            r"{\x00\x00\x00\x03\x00\x01a\xfb,\x01\t\x01\x01\x04\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x00\x03\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x01\x03\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x02\x03\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x03\x03",
-        ),
-        (
-            "interest",
-            core(Control::Interest(delta)),
-            r"\x16\x00\x00\x00\x04\x01\x01a\xfb,\x01\x08\t\x02\x00\x04news\x01\x04news",
-        ),
-        (
-            "interest, request",
-            core(Control::Interest(request)),
-            r"\x08\x00\x00\x00\x04\x02\x01a\xfb,\x01\x08",
+            r"\x7f\x00\x00\x00\x03\x00\x01a\xfb,\x01\t\x01\x01\x04\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x00\x00\x03\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x01\x00\x03\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x02\x00\x03\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x03\x00\x03",
         ),
         (
             "watch",
             core(Control::Watch { actor: 300, token: 7 }),
-            r"\x05\x00\x00\x00\x05\xfb,\x01\x07",
+            r"\x05\x00\x00\x00\x04\xfb,\x01\x07",
         ),
-        ("unwatch", core(Control::Unwatch { token: 7 }), r"\x02\x00\x00\x00\x06\x07"),
-        ("ended, stopped", ended(Ended::Stopped), r"\x03\x00\x00\x00\x07\x07\x00"),
+        ("unwatch", core(Control::Unwatch { token: 7 }), r"\x02\x00\x00\x00\x05\x07"),
+        ("ended, stopped", ended(Ended::Stopped), r"\x03\x00\x00\x00\x06\x07\x00"),
         (
             "ended, failed",
             ended(Ended::Failed(Reason::cut("why"))),
-            r"\x07\x00\x00\x00\x07\x07\x01\x03why",
+            r"\x07\x00\x00\x00\x06\x07\x01\x03why",
         ),
-        ("ended, killed", ended(Ended::Killed), r"\x03\x00\x00\x00\x07\x07\x02"),
-        ("ended, no such actor", ended(Ended::NoSuchActor), r"\x03\x00\x00\x00\x07\x07\x03"),
-        ("ended, too many watches", ended(Ended::TooManyWatches), r"\x03\x00\x00\x00\x07\x07\x04"),
-        ("goodbye", core(Control::Goodbye), r"\x01\x00\x00\x00\x08"),
-        ("renew", core(Control::Renew(Lane::Data)), r"\x02\x00\x00\x00\t\x01"),
-        ("parting", core(Control::Parting(Reason::cut("why"))), r"\x05\x00\x00\x00\n\x03why"),
+        ("ended, killed", ended(Ended::Killed), r"\x03\x00\x00\x00\x06\x07\x02"),
+        ("ended, no such actor", ended(Ended::NoSuchActor), r"\x03\x00\x00\x00\x06\x07\x03"),
+        ("ended, too many watches", ended(Ended::TooManyWatches), r"\x03\x00\x00\x00\x06\x07\x04"),
+        ("goodbye", core(Control::Goodbye), r"\x01\x00\x00\x00\x07"),
+        ("renew", core(Control::Renew(Lane::Data)), r"\x02\x00\x00\x00\x08\x01"),
+        (
+            "parting, untrusted",
+            parting(LinkEnd::Untrusted(Reason::cut("why"))),
+            r"\x06\x00\x00\x00\t\x04\x03why",
+        ),
+        ("parting, aged", parting(LinkEnd::Aged), r"\x02\x00\x00\x00\t\x05"),
+        (
+            "parting, stalled",
+            parting(LinkEnd::Stalled { lane: Lane::Data, time: Duration::from_secs(4) }),
+            r"\x05\x00\x00\x00\t\x06\x01\x04\x00",
+        ),
+        (
+            "parting, replaced",
+            parting(LinkEnd::Replaced { by: LinkId(5) }),
+            r"\x03\x00\x00\x00\t\t\x05",
+        ),
         ("blocked", sent(&ControlMessage::Blocked(Vec::new())), r"\x03\x00\x00\x00\x7f\x06\x00"),
         ("holding", sent(&ControlMessage::Holding), r"\x02\x00\x00\x00\x7f\x05"),
         (
@@ -131,21 +136,6 @@ fn packets_are_refused_while_too_much_is_queued_and_heartbeats_are_not() {
     assert!(lane.bytes() > queued);
     lane.outbox.take(&mut Vec::new(), std::task::Waker::noop());
     assert_eq!(send(), Ok(()));
-}
-
-#[tokio::test]
-async fn the_empty_maps_keep_their_bytes_and_a_reader_skips_the_tagged_ones() {
-    let (lane, mut bytes) = (ControlSender::new(Arc::default()), Vec::new());
-    lane.send_empty_maps(&NodeId { name: "a".parse().unwrap(), incarnation: Incarnation(7) });
-    lane.outbox.take(&mut bytes, std::task::Waker::noop());
-    let frames: [&[u8]; 3] = [
-        b"\x0a\0\0\0\x7f\x04\0\x01a\x07\0\0\x01\0",
-        b"\x0a\0\0\0\x7f\x01\0\x01a\x07\0\0\x01\0",
-        b"\x09\0\0\0\x04\0\x01a\x07\0\0\x01\0",
-    ];
-    assert_eq!(bytes, frames.concat());
-    let first = read(&frames.map(|frame| &frame[4..])).await.unwrap();
-    assert!(matches!(first, ControlMessage::Core(Control::Interest(_))), "{first:?}");
 }
 
 #[test]

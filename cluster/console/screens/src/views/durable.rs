@@ -54,11 +54,7 @@ fn row(kind: &DurableKind) -> Row {
             runners => list(&runners),
         }),
     ];
-    let subject = match kind.dead {
-        0 if kind.nodes.iter().any(|it| it.knows_keys) => "keys",
-        0 => "why",
-        _ => "dead",
-    };
+    let subject = if kind.dead == 0 { "keys" } else { "dead" };
     let link = Request::get(subject).named(&kind.name);
     Row { cells, link: Some(link), ..Row::default() }
 }

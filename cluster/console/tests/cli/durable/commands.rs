@@ -279,27 +279,6 @@ fn the_status_the_dashboard_and_the_metrics_show_the_database_and_its_mail() {
 }
 
 #[test]
-fn a_node_of_the_first_release_is_reported_as_too_old() {
-    let directory = TempDir::new().unwrap();
-    let socket = directory.path().join("old.sock");
-    let listener = UnixListener::bind(&socket).unwrap();
-    let get = "`get` must be one of status, why";
-    let change = "`change` must be leave, restart or reload";
-    std::thread::spawn(move || {
-        for error in [get, get, change] {
-            let (mut stream, _) = listener.accept().unwrap();
-            BufReader::new(&stream).skip_until(b'\n').unwrap();
-            writeln!(stream, r#"{{"v":1,"kind":"error","error":"{error}"}}"#).unwrap();
-        }
-    });
-    for line in ["durable", "durable dead order", "durable retry order 7 --yes order"] {
-        let mut command = umbel(&line.split(' ').collect::<Vec<_>>());
-        command.arg("--socket").arg(&socket);
-        assert!(stderr(&run(command)).contains("too old for this command"), "{line}");
-    }
-}
-
-#[test]
 fn in_a_browser_dead_letters_are_accessible_and_can_be_discarded() {
     let Some(modules) = std::env::var_os("TEST_BROWSER_MODULES") else {
         return umbel_testkit::skip("browser", "run .ci/console");

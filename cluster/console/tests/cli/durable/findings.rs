@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use umbel::System;
 use umbel::durable::{Actors, Cursor, Durables};
 use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
-use umbel_observe::schema::{Answer, Data, Finding, Request};
+use umbel_observe::schema::{Answer, Finding, Request};
 use umbel_protocol::Identity;
 use umbel_testkit::clock::Paused;
 
@@ -220,16 +220,4 @@ fn a_message_that_keeps_failing_is_reported_with_its_error_until_it_succeeds() {
         shop.orders.get("o").open().await.unwrap();
         shop.after(80, &[]).await;
     });
-}
-
-#[test]
-fn why_database_leads_to_a_lost_quorum_only_if_the_database_is_its_cause() {
-    let found = |cause: &str| {
-        let (mut data, mut finding) = (Data::default(), Finding::default());
-        (finding.rule, finding.subject) = ("no_quorum".to_owned(), "a".to_owned());
-        cause.clone_into(&mut finding.cause);
-        data.attention.push(finding);
-        data.findings_on("database").len()
-    };
-    assert_eq!(["the database is read-only", "the voters are away"].map(found), [1, 0]);
 }
