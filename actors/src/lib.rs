@@ -160,7 +160,7 @@ pub mod __private {
         pub use crate::runtime::log::{CleanFields, CleanVisitor, clean, clean_panics, layer};
     }
     pub mod guess {
-        pub use crate::methods::guess::{class_of, is, is_unanswered};
+        pub use crate::methods::guess::{class_of, is};
     }
     pub mod inspect {
         pub use crate::system::inspect::*;
@@ -169,6 +169,7 @@ pub mod __private {
         pub use crate::message::name_of;
         pub use crate::methods::carrier::{Declared, HasNoCarrier, Portable, Survey};
         pub use crate::methods::class::{class_of_ask, class_of_durable, stated_class};
+        pub use crate::methods::error::is_unanswered;
         pub use crate::methods::inspection::{Answered, ErrorReport, Inspect, Retryable};
         pub use crate::methods::route::{Asking, EntityPath, Route};
         pub use crate::wire::owner;

@@ -15,7 +15,7 @@ pub(crate) mod carrier;
 mod chain;
 pub(crate) mod class;
 mod encoding;
-mod error;
+pub(crate) mod error;
 pub(crate) mod guess;
 pub(crate) mod inspection;
 mod interface;

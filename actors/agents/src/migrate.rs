@@ -1,27 +1,14 @@
-//! The facts that errors and warnings have in their texts.
+//! The facts that sessions of the versions 1 and 2 store only within texts.
 //!
-//! Programs match the variants and fields of these errors, so they cannot gain any. Warnings are in stored
-//! journals, and nodes of earlier releases would drop a field beside them.
-
-use std::fmt::Display;
-
-use umbel_actors::methods::DurableError;
-use umbel_services::Failure;
-
-/// The end of the text of a tool's error that may pass.
-const OUTAGE: &str = "; the tool is unavailable for now";
+//! Stored journals and outcomes have these words, so they never change.
 
 /// The beginning of the warning that names a tool.
 const GIVEN_UP: &str = "the turn went on without the unavailable tool ";
 
-pub(crate) fn outage(why: impl Display) -> String {
-    format!("{why}{OUTAGE}")
-}
+/// The beginning of the result of a call whose outcome is unknown.
+const UNKNOWN: &str = "outcome unknown, the call may have taken effect: ";
 
-pub(crate) fn is_outage(why: &str) -> bool {
-    why.ends_with(OUTAGE)
-}
-
+/// Returns the warning that a turn has given up a tool.
 pub(crate) fn given_up(tool: &str) -> String {
     format!("{GIVEN_UP}{tool}")
 }
@@ -31,12 +18,25 @@ pub(crate) fn given_up_in(warning: &str) -> Option<&str> {
     warning.strip_prefix(GIVEN_UP)
 }
 
-/// Returns whether the reason of a `ModelError::Unavailable` is status 500.
-pub(crate) fn is_status_500(why: &str) -> bool {
-    why.ends_with("status 500")
+/// Returns whether the stored result of a call says that its outcome is unknown.
+pub(crate) fn is_unknown(result: &str) -> bool {
+    result.starts_with(UNKNOWN)
 }
 
-/// Returns whether a service passes on the failed turn of a durable actor.
-pub(crate) fn is_failed_turn(failure: &Failure) -> bool {
-    failure.message.starts_with(&DurableError::Failed(String::new()).to_string())
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ToolError;
+
+    #[test]
+    fn only_an_error_with_an_unknown_outcome_is_stored_with_its_words() {
+        for (why, expected) in [
+            (ToolError::Unknown("no".into()), true),
+            (ToolError::Lost("no".into()), true),
+            (ToolError::Failed(UNKNOWN.into()), false),
+            (ToolError::unavailable(UNKNOWN), false),
+        ] {
+            assert_eq!(is_unknown(&why.to_string()), expected, "{why}");
+        }
+    }
 }

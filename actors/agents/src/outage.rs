@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use umbel_actors::Backoff;
 
-use crate::{Outcome, ToolError, compat};
+use crate::{Outcome, ToolError, migrate};
 
 const BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(250), Duration::from_secs(5));
 
@@ -20,26 +20,31 @@ const SILENCE: Duration = Duration::from_secs(10);
 pub(crate) const RECOVERY_OF: &str = "the recovery of the tool ";
 
 impl ToolError {
-    /// Returns a [`NotExecuted`](Self::NotExecuted) for a tool that is away, and has certainly done nothing.
+    /// Returns the error for a tool that is away, and has certainly done nothing.
     ///
     /// The agent repeats the call with back-off, for up to half of the turn's remaining time. It does so even if the
     /// tool is not idempotent.
     pub fn unavailable(why: impl Display) -> Self {
-        Self::NotExecuted(compat::outage(why))
-    }
-
-    /// Returns the error for an idempotent tool that went away, perhaps after it ran.
-    pub(crate) fn lost(why: impl Display) -> Self {
-        Self::Unknown(compat::outage(why))
+        Self::Unavailable(why.to_string())
     }
 
     pub(crate) fn is_outage(&self) -> bool {
-        matches!(self, Self::NotExecuted(why) | Self::Unknown(why) if compat::is_outage(why))
+        matches!(self, Self::Unavailable(_) | Self::Lost(_))
     }
 
     /// Returns whether an outage has kept the attempt from running.
     pub(crate) fn is_void(&self) -> bool {
-        self.is_outage() && matches!(self, Self::NotExecuted(_))
+        matches!(self, Self::Unavailable(_))
+    }
+
+    /// Returns the error of a call that is not awaited any more. It is no outage, and only its text tells of one.
+    pub(crate) fn settled(self) -> Self {
+        let away = |why| format!("{why}; the tool is unavailable for now");
+        match self {
+            Self::Unavailable(why) => Self::NotExecuted(away(why)),
+            Self::Lost(why) => Self::Unknown(away(why)),
+            other => other,
+        }
     }
 }
 
@@ -49,7 +54,7 @@ impl Outcome {
     /// Their work may be undone, although the model has answered. The prompt's id keeps this outcome, so a further
     /// attempt needs a new id.
     pub fn unavailable_tools(&self) -> BTreeSet<&str> {
-        self.warnings.iter().filter_map(|it| compat::given_up_in(it)).collect()
+        self.warnings.iter().filter_map(|it| migrate::given_up_in(it)).collect()
     }
 }
 
@@ -63,7 +68,7 @@ pub(crate) struct Outages {
     /// The least reserve, after one outage has outlasted its wait. Many absent tools must not use up the turn.
     reserve_min: Duration,
     /// The errors of such outages. The tools of one service or server have the same one.
-    lasting: BTreeSet<String>,
+    lasting: Vec<ToolError>,
     pub(crate) given_up: BTreeSet<String>,
 }
 
@@ -101,7 +106,7 @@ impl Outages {
         let failures = self.calls.entry(at).or_default();
         let is_outage = why.is_outage() || times.attempt >= SILENCE;
         // A short timeout or a crash can be the call's own fault. One repetition shows whether the tool is away.
-        if (failures.was_unexplained && !is_outage) || self.lasting.contains(&why.to_string()) {
+        if (failures.was_unexplained && !is_outage) || self.lasting.contains(why) {
             return None;
         }
         *failures = Failures { count: failures.count + 1, was_unexplained: !is_outage };
@@ -112,7 +117,7 @@ impl Outages {
         let fits = times.remaining.saturating_sub(reserve) > wait + times.attempt;
         if !fits && is_outage {
             self.reserve_min = self.reserve_min.max(reserve / 2);
-            self.lasting.insert(why.to_string());
+            self.lasting.push(why.clone());
         }
         fits.then_some(wait)
     }

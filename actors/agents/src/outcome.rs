@@ -1,11 +1,11 @@
 //! The end of a turn.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::{CachedTokens, Labels, Limit, Spent, Usage};
 
 /// The result of a turn.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Outcome {
     /// The final answer. Empty if the model gave none.
@@ -15,6 +15,7 @@ pub struct Outcome {
     /// The amounts used.
     pub spent: Spent,
     /// The input and output tokens of the model's answers. `spent` also has summaries, failed calls and delegates.
+    #[serde(default)]
     pub usage: Usage,
     /// The sources of the notes that the model was given.
     pub sources: Vec<String>,
@@ -23,9 +24,7 @@ pub struct Outcome {
     /// The tools that failed, the parts of the memory that were unavailable, and other losses; at most 32.
     pub warnings: Vec<String>,
     /// The cached tokens among `usage.input`.
-    ///
-    /// Binary formats lack this field, so that older nodes can read an
-    /// outcome in a remote message of your own. Send it beside the outcome there.
+    #[serde(default)]
     pub cached: CachedTokens,
 }
 
@@ -63,56 +62,4 @@ impl End {
             Self::ModelFailed(_) => "model_failed",
         }
     }
-}
-
-impl Serialize for Outcome {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        if to.is_human_readable() {
-            Named::serialize(self, to)
-        } else {
-            Positional::serialize(self, to)
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Outcome {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        if from.is_human_readable() {
-            Named::deserialize(from)
-        } else {
-            Positional::deserialize(from)
-        }
-    }
-}
-
-/// An outcome in a text format.
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Outcome", rename = "Outcome")]
-struct Named {
-    text: String,
-    end: End,
-    spent: Spent,
-    #[serde(default)]
-    usage: Usage,
-    sources: Vec<String>,
-    labels: Labels,
-    warnings: Vec<String>,
-    #[serde(default)]
-    cached: CachedTokens,
-}
-
-/// An outcome in a binary format. The signatures of remote methods list these fields, so they never change.
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Outcome", rename = "Outcome")]
-struct Positional {
-    text: String,
-    end: End,
-    spent: Spent,
-    #[serde(default)]
-    usage: Usage,
-    sources: Vec<String>,
-    labels: Labels,
-    warnings: Vec<String>,
-    #[serde(skip)]
-    cached: CachedTokens,
 }

@@ -56,6 +56,7 @@ impl<T: AsRef<str>> From<T> for ToolOutput {
 
 /// The reason why a tool gave no answer. The model reads it, and the turn continues.
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
+#[non_exhaustive]
 pub enum ToolError {
     /// The tool did not run.
     #[error("not executed: {0}")]
@@ -66,15 +67,21 @@ pub enum ToolError {
     /// The tool may have run.
     #[error("outcome unknown, the call may have taken effect: {0}")]
     Unknown(String),
+    /// The tool did not run, because it is away. See [`ToolError::unavailable`].
+    #[error("{}", self.clone().settled())]
+    Unavailable(String),
+    /// The tool went away, and may have run. The agent waits for it if it is idempotent.
+    #[error("{}", self.clone().settled())]
+    Lost(String),
 }
 
 impl ToolError {
     /// Returns the word for the trail and for spans.
     pub(crate) fn decision(&self) -> &'static str {
         match self {
-            Self::NotExecuted(_) => "not-executed",
+            Self::NotExecuted(_) | Self::Unavailable(_) => "not-executed",
             Self::Failed(_) => "failed",
-            Self::Unknown(_) => "unknown",
+            Self::Unknown(_) | Self::Lost(_) => "unknown",
         }
     }
 }

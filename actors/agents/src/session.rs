@@ -24,7 +24,7 @@ pub(crate) use self::item::{Call, Grant, Item, Started};
 pub(crate) use self::unanswered::Omission;
 use self::unanswered::Unanswered;
 use crate::budget::Cost;
-use crate::compat::given_up_in;
+use crate::migrate::given_up_in;
 use crate::text::clip;
 use crate::{
     ApprovalRequest, Budget, CachedTokens, End, Labels, Outcome, Prompt, Recalled, Spent, ToolCall,

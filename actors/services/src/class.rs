@@ -2,9 +2,8 @@
 
 use umbel_actors::methods::ErrorClass;
 
-use crate::compat;
 use crate::error::{CallError, Executed};
-use crate::failure::Failure;
+use crate::failure::{Failure, Origin};
 
 /// Returns the class of a failed call.
 #[must_use]
@@ -23,11 +22,17 @@ pub fn class_of_call(why: &CallError) -> ErrorClass {
 pub fn class_of_failure(failure: &Failure) -> ErrorClass {
     if failure.is_transient {
         ErrorClass::NotExecuted
-    } else if failure.code.is_some() && !failure.is_unexpected() {
+    } else if (failure.code.is_some() || failure.details.is_some()) && !failure.is_unexpected() {
         ErrorClass::Refused
-    } else if compat::is_unknown(&failure.message) {
+    } else if matches!(failure.origin, Origin::UnansweredCall | Origin::StatedUnknown) {
         ErrorClass::Unknown
     } else {
         ErrorClass::Internal
     }
+}
+
+/// Returns whether the method of a durable actor has run, although the failure is transient.
+#[must_use]
+pub fn is_failed_turn(failure: &Failure) -> bool {
+    failure.origin == Origin::FailedTurn
 }

@@ -1,16 +1,21 @@
 //! Failures that a service's methods return.
 
+mod encoded;
+mod origin;
+
 use std::error::Error;
 use std::fmt;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use umbel_actors::__private::guess;
-use umbel_actors::__private::methods::{ErrorReport, Retryable, stated_class};
-use umbel_actors::methods::{self, ErrorClass};
-use umbel_actors::supervision::__private::with_causes;
+use umbel_actors::__private::methods::{ErrorReport, Retryable, is_unanswered, stated_class};
+use umbel_actors::methods::{self, DurableError, ErrorClass, ServiceError};
+use umbel_actors::supervision::__private::{causes, with_causes};
 
-use crate::compat;
+use self::encoded::Encoded;
+pub(crate) use self::origin::Origin;
+use self::origin::{as_known, has_unknown_outcome};
 use crate::error::CallError;
 
 /// A failure that a method returned: the request was executed, but not successfully.
@@ -44,35 +49,31 @@ use crate::error::CallError;
 /// ```
 // `Failure` does not implement `Error`, because `From` for any error would then be ambiguous.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Encoded", into = "Encoded")]
 pub struct Failure {
-    /// A description for humans. The message of an unexpected failure starts with "unexpected
-    /// error: ", which `Display` omits.
+    /// A description for humans.
     pub message: String,
     /// A code for programs.
     pub code: Option<String>,
     /// True if nothing was done and a retry may succeed.
     pub is_transient: bool,
+    /// The value of [`Failure::with_details`], as JSON.
+    pub(crate) details: Option<Box<str>>,
+    pub(crate) origin: Origin,
 }
 
 impl Failure {
     /// Creates a permanent failure with this message.
     #[must_use]
     pub fn new(message: impl Into<String>) -> Self {
-        let mut message = message.into();
-        // The text may repeat a part of the request, which must not turn the answer into an
-        // unexpected failure.
-        let marks = message.len() - compat::text(&message).len();
-        message.drain(..marks);
-        Self { message, code: None, is_transient: false }
+        Self::of(Origin::Answer, message.into())
     }
 
     /// Adds a code that identifies the failure to programs. The failure is then an answer, and no
     /// longer unexpected.
     #[must_use]
-    pub fn code(mut self, code: impl Into<String>) -> Self {
-        self.message = self.text().to_owned();
-        self.code = Some(code.into());
-        self
+    pub fn code(self, code: impl Into<String>) -> Self {
+        Self { code: Some(code.into()), details: None, ..self.expected() }
     }
 
     /// Adds a value for programs, such as the typed error of a method, in the place of a code. A value
@@ -80,7 +81,7 @@ impl Failure {
     #[must_use]
     pub fn with_details<T: Serialize>(self, details: &T) -> Self {
         match crate::payload::exact_text(details) {
-            Some(json) => self.code(compat::code_of(&json)),
+            Some(json) => Self { code: None, details: Some(json.into()), ..self.expected() },
             None => self,
         }
     }
@@ -88,22 +89,20 @@ impl Failure {
     /// Returns the value of [`Failure::with_details`], if there is one and it is a `T`.
     #[must_use]
     pub fn details<T: DeserializeOwned>(&self) -> Option<T> {
-        serde_json::from_str(compat::details_in(self.code.as_ref()?)?).ok()
+        serde_json::from_str(self.details.as_ref()?).ok()
     }
 
     /// Marks the failure as transient: nothing was done, and a retry may succeed.
     #[must_use]
-    pub fn transient(mut self) -> Self {
-        self.message = self.text().to_owned();
-        self.is_transient = true;
-        self
+    pub fn transient(self) -> Self {
+        Self { is_transient: true, ..self.expected() }
     }
 
     /// Returns whether the failure came from an error of any type through `?`, and not from the
     /// method's own code. It is then unknown how much of the request was done.
     #[must_use]
     pub fn is_unexpected(&self) -> bool {
-        compat::is_unexpected(&self.message)
+        self.origin.is_unexpected()
     }
 
     /// Gives an answer the class of a method's error, and keeps its details.
@@ -111,21 +110,49 @@ impl Failure {
         match why.class {
             ErrorClass::Refused => self,
             ErrorClass::NotExecuted => self.transient(),
-            ErrorClass::Unknown => {
-                Self { code: self.code, ..Self::unexpected(compat::unknown(why)) }
-            }
             // This is not transient: unlike a turn, the method is not undone.
-            _ => Self { code: self.code, ..Self::unexpected(why) },
+            class => Self { details: self.details, ..Self::stated(class, why.to_string()) },
         }
     }
 
-    pub(crate) fn unexpected(why: impl fmt::Display) -> Self {
-        Self { message: compat::unexpected(why), ..Self::new("") }
+    /// Converts the error of a call that has had no effect.
+    pub(crate) fn unhandled<E: fmt::Display>(why: &methods::Error<E>) -> Self {
+        let origin = match why {
+            methods::Error::Durable(DurableError::Failed(_)) => Origin::FailedTurn,
+            _ => Origin::Answer,
+        };
+        Self::of(origin, why.to_string()).transient()
     }
 
-    /// Returns the message without the mark of an unexpected failure.
-    fn text(&self) -> &str {
-        compat::text(&self.message)
+    /// Converts any error to an unexpected failure.
+    pub(crate) fn unexpected<E: Error>(why: &E) -> Self {
+        let mut errors = as_known(why).into_iter().chain(causes(why.source()));
+        let origin = if errors.any(has_unknown_outcome) {
+            Origin::UnansweredAsk
+        } else {
+            Origin::Unexpected
+        };
+        Self::of(origin, with_causes(why.to_string(), why.source()))
+    }
+
+    /// Returns the unexpected failure for an error whose type states its class.
+    fn stated(class: ErrorClass, message: String) -> Self {
+        match class {
+            ErrorClass::Unknown => Self::of(
+                Origin::StatedUnknown,
+                format!("{message}; according to the method, {class}"),
+            ),
+            _ => Self::of(Origin::Unexpected, message),
+        }
+    }
+
+    fn of(origin: Origin, message: String) -> Self {
+        Self { message, code: None, is_transient: false, details: None, origin }
+    }
+
+    /// Turns an unexpected failure into an answer.
+    fn expected(self) -> Self {
+        if self.is_unexpected() { Self { origin: Origin::Answer, ..self } } else { self }
     }
 }
 
@@ -138,9 +165,9 @@ impl Retryable for Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.code.as_ref().filter(|code| compat::details_in(code).is_none()) {
-            Some(code) => write!(f, "{} ({code})", self.text()),
-            None => f.write_str(self.text()),
+        match &self.code {
+            Some(code) => write!(f, "{} ({code})", self.message),
+            None => f.write_str(&self.message),
         }
     }
 }
@@ -150,23 +177,20 @@ impl<E: Error> From<E> for Failure {
         if let Some(cause) = why.source()
             && let Some(class) = stated_class(cause)
         {
-            let message = with_causes(why.to_string(), cause.source());
-            return match class {
-                ErrorClass::Unknown => Self::unexpected(compat::unknown(message)),
-                // Even if the inner call was not executed, this method may have done other work.
-                _ => Self::unexpected(message),
-            };
+            // Even if the inner call was not executed, this method may have done other work.
+            return Self::stated(class, with_causes(why.to_string(), cause.source()));
         }
-        // `E` need not be `'static`, so it cannot be downcast.
-        if guess::is::<E, methods::Error>() && !guess::is_unanswered(&why) {
-            // The method has chosen this text as its answer, and may hide the causes from clients.
-            return Self::new(why.to_string());
+        let known = as_known(&why);
+        // The type of a handle's error has a parameter, so it cannot be downcast.
+        let is_answer = known.is_some_and(|it| it.is::<CallError>())
+            || (guess::is::<E, methods::Error>() && !is_unanswered(&why));
+        if !is_answer {
+            return Self::unexpected(&why);
         }
-        let message = with_causes(why.to_string(), why.source());
-        if guess::is::<E, CallError>() {
-            return Self::new(message);
-        }
-        Self::unexpected(message)
+        let service = why.source().filter(|it| it.is::<ServiceError>());
+        let is_unknown = known.into_iter().chain(service).any(has_unknown_outcome);
+        // A method has chosen this text as its answer, and may hide the causes from clients.
+        Self::of(if is_unknown { Origin::UnansweredCall } else { Origin::Answer }, why.to_string())
     }
 }
 
@@ -188,6 +212,7 @@ mod tests {
     use umbel_actors::AskError;
 
     use super::*;
+    use crate::class::class_of_failure;
 
     #[derive(Debug, Error)]
     #[error("no such table: item")]
@@ -213,10 +238,36 @@ mod tests {
     }
 
     #[test]
-    fn the_text_of_an_answer_cannot_make_it_unexpected() {
-        let asked = compat::unexpected(compat::unexpected("tea"));
-        let failure = Failure::new(format!("{asked} is not sold"));
-        assert_eq!((failure.is_unexpected(), &*failure.message), (false, "tea is not sold"));
+    fn the_text_of_an_answer_does_not_change_its_meaning_even_if_it_is_stored() {
+        let text = "unexpected error: whether the tea was handled is unknown";
+        let stored = serde_json::to_string(&Failure::new(text).code("details:1")).unwrap();
+        let failure: Failure = serde_json::from_str(&stored).unwrap();
+        assert_eq!((failure.is_unexpected(), &*failure.message), (false, text));
+        assert_eq!(failure.details::<u8>(), None);
+        assert_eq!(class_of_failure(&Failure::new(text)), ErrorClass::Internal);
+    }
+
+    #[test]
+    fn a_failure_is_stored_with_its_details_and_its_origin() {
+        let stored = r#"{"message":"no","code":null,"is_transient":false,"details":"[3]","origin":"answer"}"#;
+        assert_eq!(serde_json::to_string(&Failure::new("no").with_details(&[3])).unwrap(), stored);
+    }
+
+    #[test]
+    fn an_unknown_outcome_stays_unknown_through_each_service_that_passes_it_on() {
+        let of_handle = |why| Failure::from(<methods::Error>::Service(ServiceError::new(why)));
+        let first = of_handle(CallError::Lost { why: "no".into() });
+        let second = Failure::from(methods::Error::Failed(first.clone()));
+        let third = Failure::from(CallError::Failed(second.clone()));
+        let of_ask = of_handle(CallError::Failed(
+            <methods::Error>::Ask(AskError::LinkLost("a".into())).into(),
+        ));
+        for failure in [first, second, third, of_ask] {
+            assert!(!failure.is_unexpected(), "{failure}");
+            assert_eq!(class_of_failure(&failure), ErrorClass::Unknown, "{failure}");
+        }
+        let panicked = of_handle(CallError::Panicked { why: "it was executed is unknown".into() });
+        assert_eq!(class_of_failure(&panicked), ErrorClass::Internal);
     }
 
     #[test]

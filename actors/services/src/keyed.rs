@@ -99,9 +99,7 @@ fn call_error(why: Error<Failure>, context: &CallContext) -> CallError {
             Error::Durable(DurableError::Unknown(why)) => CallError::Lost { why },
             _ => CallError::Lost { why: why.to_string() },
         },
-        Error::Durable(DurableError::Failed(_)) => {
-            CallError::Failed(Failure::new(why.to_string()).transient())
-        }
+        Error::Durable(DurableError::Failed(_)) => CallError::Failed(Failure::unhandled(&why)),
         Error::Durable(DurableError::NotUnique) => {
             CallError::Failed(Failure::new(why.to_string()).code("not_unique"))
         }

@@ -87,7 +87,6 @@ mod call;
 mod callers;
 mod chain;
 mod class;
-mod compat;
 mod config;
 mod directory;
 mod error;
@@ -98,6 +97,7 @@ mod keyed;
 mod message;
 mod method;
 mod middleware;
+mod migrate;
 mod payload;
 mod policy;
 mod served;
@@ -145,6 +145,7 @@ pub use {serde_json, tower};
 /// Items for Umbel's own crates and for generated code. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::class::{class_of_call, class_of_failure};
+    pub use crate::class::{class_of_call, class_of_failure, is_failed_turn};
     pub use crate::keyed::{Keyed, KeyedMethod, ServeKeyed};
+    pub use crate::middleware::Limiter;
 }

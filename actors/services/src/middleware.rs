@@ -20,6 +20,36 @@ pub use self::logging::Logging;
 pub use self::metering::Metering;
 pub use self::rate_limit::RateLimit;
 
+/// The built-in middleware that rejects calls only for a while.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Limiter {
+    /// A [`CircuitBreaker`].
+    CircuitBreaker,
+    /// A [`Bulkhead`].
+    Bulkhead,
+    /// A [`RateLimit`].
+    RateLimit,
+}
+
+impl Limiter {
+    /// Returns the limiter that has this name in [`CallError::Rejected`].
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::CircuitBreaker, Self::Bulkhead, Self::RateLimit]
+            .into_iter()
+            .find(|it| it.name() == name)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::CircuitBreaker => "circuit breaker",
+            Self::Bulkhead => "bulkhead",
+            Self::RateLimit => "rate limit",
+        }
+    }
+}
+
 /// How a call continues after a middleware.
 #[derive(Debug)]
 pub enum Flow {

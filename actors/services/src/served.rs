@@ -17,7 +17,6 @@ use umbel_actors::methods::{
 
 use crate::call::CallContext;
 use crate::class::class_of_call;
-use crate::compat;
 use crate::error::CallError;
 use crate::failure::Failure;
 use crate::host::ServiceHost;
@@ -108,8 +107,8 @@ impl<A: Serve, M: ServedMethod<A>> Handle<M> for Served<A> {
         let within = call.remaining().min(target.deadline().unwrap_or(Duration::MAX));
         Call::new(&target, request).within(within).await.map_err(|why| match why {
             Error::Failed(why) | Error::Classified(why, _) => failure::<A, M>(why),
-            why if why.was_not_handled() => Failure::new(why.to_string()).transient(),
-            why => Failure::unexpected(why),
+            why if why.was_not_handled() => Failure::unhandled(&why),
+            why => Failure::unexpected(&why),
         })
     }
 }
@@ -187,7 +186,7 @@ pub(crate) fn failure<A: Interface, M: methods::Method<A, Returns: ServedReturns
     }
     let answer = Failure::new(why.to_string()).with_details(&why);
     // The details stay, because a caller may read them as JSON.
-    if let Some(json) = answer.code.as_deref().and_then(compat::details_in)
+    if let Some(json) = &answer.details
         && let Some(why) = damage(&why, json.as_bytes())
     {
         tracing::warn!(

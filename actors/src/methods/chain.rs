@@ -70,7 +70,7 @@ impl ErrorChain {
 
 fn texts(why: &(dyn Error + 'static)) -> Vec<String> {
     let mut texts: Vec<_> = causes(Some(why)).map(ToString::to_string).collect();
-    // `Error::Ask` and `Error::Durable` have the same text as their source.
+    // `Error::Ask`, `Error::Durable` and `Error::Service` have the same text as their source.
     texts.dedup();
     texts
 }

@@ -14,7 +14,7 @@ use serde::ser::{Error as _, SerializeTuple};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use self::by_name::ByName;
-use super::responder::{Caller, Evaluation, OtherVersion};
+use super::responder::{Caller, Evaluation, OtherVersion, Watcher};
 use super::returns::name;
 use super::watchers::Signal;
 use super::{Fallible, Interface, Invocation, Method, MethodError, Responder, Returns, Value};
@@ -35,8 +35,7 @@ const FALLIBLE: u8 = 2;
 /// Added to the kind for the evaluation of a watch. Its last part is a pair of the reply and the signal.
 const WATCHED: u8 = 16;
 
-/// The reason for which a node refuses an unknown kind. A watch then asks at intervals.
-pub(super) const OTHER_KIND: &str = "the caller expects another kind of answer";
+const OTHER_KIND: &str = "the caller expects another kind of answer";
 
 const NOT_WATCHABLE: &str = "this version of the method cannot be watched";
 
@@ -103,10 +102,21 @@ pub trait RemoteMethod<A: Interface>:
             Caller::Watching(_) if const { !Self::ONLY_READS } => {
                 Err(S::Error::custom(NOT_WATCHABLE))
             }
-            Caller::Watching(it) => match &*it.signal.lock() {
-                Some(signal) => end(parts, WATCHED + kind::<Self::Returns>(), &(&it.reply, signal)),
-                None => end(parts, kind::<Self::Returns>(), &it.reply),
-            },
+            Caller::Watching(it) => {
+                let signal = it.signal.lock();
+                let signal = signal.as_ref();
+                match &it.watcher {
+                    Watcher::Same(reply) => {
+                        end_watched(parts, kind::<Self::Returns>(), reply, signal)
+                    }
+                    Watcher::Other(OtherVersion::Value(reply)) => {
+                        end_watched(parts, VALUE, reply, signal)
+                    }
+                    Watcher::Other(OtherVersion::Fallible(reply)) => {
+                        end_watched(parts, FALLIBLE, reply, signal)
+                    }
+                }
+            }
         }
     }
 
@@ -126,16 +136,44 @@ pub trait RemoteMethod<A: Interface>:
             VALUE if !Self::TAKES_REPLY => other(OtherVersion::Value(next(&mut rest)?)),
             FALLIBLE if !Self::TAKES_REPLY => other(OtherVersion::Fallible(next(&mut rest)?)),
             WATCHED.. if const { !Self::ONLY_READS } => return Err(refusal(&NOT_WATCHABLE)),
-            expected
-                if const { Self::ONLY_READS } && expected == WATCHED + kind::<Self::Returns>() =>
-            {
-                let (reply, Uncounted(signal)) = next(&mut rest)?;
-                Caller::Watching(Evaluation::new(reply, signal))
+            watched @ WATCHED.. if const { Self::ONLY_READS } => {
+                Caller::Watching(match watched - WATCHED {
+                    expected if expected == kind::<Self::Returns>() => {
+                        evaluation(&mut rest, Watcher::Same)?
+                    }
+                    VALUE => evaluation(&mut rest, |it| Watcher::Other(OtherVersion::Value(it)))?,
+                    FALLIBLE => {
+                        evaluation(&mut rest, |it| Watcher::Other(OtherVersion::Fallible(it)))?
+                    }
+                    _ => return Err(refusal(&OTHER_KIND)),
+                })
             }
             _ => return Err(refusal(&OTHER_KIND)),
         };
         Ok(arguments.call(Responder(caller)))
     }
+}
+
+/// Writes the last parts of an evaluation. Without its signal, it is a plain ask.
+fn end_watched<S: SerializeTuple>(
+    parts: S,
+    kind: u8,
+    reply: &impl Serialize,
+    signal: Option<&Signal>,
+) -> Result<S::Ok, S::Error> {
+    match signal {
+        Some(signal) => end(parts, WATCHED + kind, &(reply, signal)),
+        None => end(parts, kind, reply),
+    }
+}
+
+/// Reads the last part of an evaluation.
+fn evaluation<'de, S: SeqAccess<'de>, R: Returns, T: Deserialize<'de>>(
+    rest: &mut S,
+    watcher: impl FnOnce(T) -> Watcher<R>,
+) -> Result<Box<Evaluation<R>>, S::Error> {
+    let (reply, Uncounted(signal)) = next(rest)?;
+    Ok(Evaluation::new(watcher(reply), signal))
 }
 
 /// The answer of a method that other nodes can call.

@@ -1,9 +1,10 @@
 //! The errors of calls through a handle.
 
+use std::any::Any;
 use std::convert::Infallible;
 use std::error::Error as StdError;
-use std::fmt;
 use std::sync::Arc;
+use std::{fmt, ptr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use umbel_derive::DebugAsDisplay;
@@ -78,8 +79,19 @@ pub struct Never(pub Infallible);
 /// The error of a call through a service. [`ServiceError::downcast_ref`] returns its `CallError`.
 #[derive(Clone)]
 pub struct ServiceError {
-    cause: Arc<dyn StdError + Send + Sync>,
+    cause: Arc<dyn Cause>,
     was_not_handled: bool,
+}
+
+/// An error that can be compared with one of any type.
+trait Cause: StdError + Any + Send + Sync {
+    fn equals(&self, other: &dyn Any) -> bool;
+}
+
+impl<C: StdError + Eq + Send + Sync + 'static> Cause for C {
+    fn equals(&self, other: &dyn Any) -> bool {
+        other.downcast_ref() == Some(self)
+    }
 }
 
 impl<E> Error<E> {
@@ -146,20 +158,20 @@ impl DurableError {
 impl ServiceError {
     /// Wraps the error of a call that was certainly not handled.
     #[doc(hidden)]
-    pub fn unhandled(cause: impl StdError + Send + Sync + 'static) -> Self {
+    pub fn unhandled(cause: impl StdError + Eq + Send + Sync + 'static) -> Self {
         Self { was_not_handled: true, ..Self::new(cause) }
     }
 
     /// Wraps the error of a call that may have been handled.
     #[doc(hidden)]
-    pub fn new(cause: impl StdError + Send + Sync + 'static) -> Self {
+    pub fn new(cause: impl StdError + Eq + Send + Sync + 'static) -> Self {
         Self { cause: Arc::new(cause), was_not_handled: false }
     }
 
     /// Returns the cause, if it has the type `C`. That of a service is `umbel::services::CallError`.
     #[must_use]
     pub fn downcast_ref<C: StdError + 'static>(&self) -> Option<&C> {
-        self.cause.downcast_ref()
+        (&*self.cause as &dyn Any).downcast_ref()
     }
 }
 
@@ -220,15 +232,27 @@ impl<E: fmt::Display> StdError for Error<E> {
         match self {
             Self::Ask(why) => Some(why),
             Self::Durable(why) => Some(why),
+            Self::Service(why) => Some(why),
             Self::Failed(why) => source_of(why),
             // Code that does not know `E` finds the class there.
             Self::Classified(why, class) => match source_of(why) {
                 Some(cause) if stated_class(cause) == Some(*class) => Some(cause),
                 _ => Some(class),
             },
-            Self::Unsupported(_) | Self::Service(_) => None,
+            Self::Unsupported(_) => None,
         }
     }
+}
+
+/// Returns whether an [`Error`] of any `E` is an `Ask` or a `Durable`.
+///
+/// A method's own error can have the same source, but behind a pointer. Only these variants contain theirs.
+#[must_use]
+pub fn is_unanswered(why: &dyn StdError) -> bool {
+    let start = ptr::from_ref(why).addr();
+    let inside = start..start + size_of_val(why);
+    let source = why.source().filter(|it| it.is::<AskError>() || it.is::<DurableError>());
+    source.is_some_and(|it| inside.contains(&ptr::from_ref(it).addr()))
 }
 
 impl fmt::Display for Never {
@@ -265,8 +289,10 @@ impl fmt::Debug for ServiceError {
 
 impl PartialEq for ServiceError {
     fn eq(&self, other: &Self) -> bool {
-        self.was_not_handled == other.was_not_handled && self.to_string() == other.to_string()
+        self.was_not_handled == other.was_not_handled && self.cause.equals(&*other.cause)
     }
 }
 
 impl Eq for ServiceError {}
+
+impl StdError for ServiceError {}

@@ -4,10 +4,8 @@
 //! know of it. A new case needs [`Classify`](super::Classify) instead.
 
 use std::any::type_name;
-use std::error::Error;
 
-use super::{DurableError, ErrorClass};
-use crate::error::AskError;
+use super::ErrorClass;
 
 /// The paths of error types whose text was not written for clients.
 const INTERNAL_TYPES: &[&str] = &[
@@ -46,14 +44,6 @@ pub fn class_of<E>() -> ErrorClass {
 pub fn is<E, T>() -> bool {
     let path = |name: &'static str| name.split('<').next();
     path(type_name::<E>()) == path(type_name::<T>())
-}
-
-/// Returns whether the error of a handle is an `Ask` or a `Durable`. Only those have the text of their source.
-#[must_use]
-pub fn is_unanswered(why: &dyn Error) -> bool {
-    why.source().is_some_and(|it| {
-        (it.is::<AskError>() || it.is::<DurableError>()) && it.to_string() == why.to_string()
-    })
 }
 
 #[cfg(test)]

@@ -19,13 +19,19 @@ pub(super) enum Caller<R: Returns> {
     Asked(Reply<R::Answer>),
     /// Boxed to keep all other calls small.
     Other(Box<OtherVersion<R::Ok, R::Err>>),
-    Watching(Box<Evaluation<R::Answer>>),
+    Watching(Box<Evaluation<R>>),
 }
 
 /// The replies of an ask that a watch has made.
-pub(super) struct Evaluation<T> {
-    pub(super) reply: Reply<T>,
+pub(super) struct Evaluation<R: Returns> {
+    pub(super) watcher: Watcher<R>,
     pub(super) signal: Mutex<Option<Signal>>,
+}
+
+/// The reply for the answer of an evaluation.
+pub(super) enum Watcher<R: Returns> {
+    Same(Reply<R::Answer>),
+    Other(OtherVersion<R::Ok, R::Err>),
 }
 
 /// A caller whose version of the method differs from ours in whether it returns a `Result`.
@@ -48,7 +54,10 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
                 }
             }
             Caller::Other(caller) => caller.send(M::Returns::split(answer)),
-            Caller::Watching(evaluation) => evaluation.into_reply().send(answer),
+            Caller::Watching(evaluation) => match evaluation.into_watcher() {
+                Watcher::Same(reply) => reply.send(answer),
+                Watcher::Other(watcher) => watcher.send(M::Returns::split(answer)),
+            },
         }
     }
 
@@ -90,7 +99,10 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
     pub fn into_reply(self) -> Reply<AnswerOf<A, M>> {
         match self.0 {
             Caller::Asked(reply) => reply,
-            Caller::Watching(evaluation) => evaluation.into_reply(),
+            Caller::Watching(evaluation) => match evaluation.into_watcher() {
+                Watcher::Same(reply) => reply,
+                Watcher::Other(_) => Reply::unheard(),
+            },
             Caller::Told | Caller::Other(_) => Reply::unheard(),
         }
     }
@@ -104,18 +116,18 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
     }
 }
 
-impl<T> Evaluation<T> {
-    pub(super) fn new(reply: Reply<T>, signal: Signal) -> Box<Self> {
-        Box::new(Self { reply, signal: Mutex::new(Some(signal)) })
+impl<R: Returns> Evaluation<R> {
+    pub(super) fn new(watcher: Watcher<R>, signal: Signal) -> Box<Self> {
+        Box::new(Self { watcher, signal: Mutex::new(Some(signal)) })
     }
 
     /// Returns the reply. Ends the watch if no host has taken its signal.
     #[cold]
-    fn into_reply(self) -> Reply<T> {
+    fn into_watcher(self) -> Watcher<R> {
         if let Some(signal) = self.signal.into_inner() {
             signal.send(Err(FeedError::Failed("this kind of actor cannot be watched".into())));
         }
-        self.reply
+        self.watcher
     }
 }
 

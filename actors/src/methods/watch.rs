@@ -19,7 +19,7 @@ use self::latest::{AnyAnswer, Cursor};
 use self::source::{Host, Source};
 pub(crate) use self::table::Table;
 use super::receiver::{Receiver, not_routed};
-use super::responder::{Caller, Evaluation};
+use super::responder::{Caller, Evaluation, Watcher};
 use super::routed_ask::RoutedAsk;
 use super::watchers::Signal;
 use super::{AnswerOf, Call, Error, Interface, Invocation, Method, Responder, Target};
@@ -150,7 +150,7 @@ where
         let mut ask = RoutedAsk::new(self.within.unwrap_or(default));
         let reply = ask.reply();
         let caller = match signal {
-            Some(signal) => Caller::Watching(Evaluation::new(reply, signal)),
+            Some(signal) => Caller::Watching(Evaluation::new(Watcher::Same(reply), signal)),
             None => Caller::Asked(reply),
         };
         let call = Invocation(self.arguments.lock().clone().call(Responder(caller)));

@@ -48,7 +48,7 @@ impl Gauge {
     }
 }
 
-/// A version whose node refuses the signal with the same words as a node of an earlier release.
+/// A version in which `plus` can fail.
 #[derive(Default)]
 struct Other(u32);
 
@@ -210,7 +210,7 @@ async fn a_change_while_the_link_is_lost_arrives_after_its_return() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_follows_a_node_that_refuses_its_signal_and_fails_for_a_missing_method() {
+async fn a_watch_follows_a_version_that_returns_a_result_and_fails_for_a_missing_method() {
     let [a, b] = nodes().await;
     OtherRef::of(a.system().start(Other(0)).await.unwrap()).register(&a, "gauge").await.unwrap();
     let gauge = GaugeRef::resolve(&b, "gauge").await.unwrap();
@@ -220,6 +220,20 @@ async fn a_watch_follows_a_node_that_refuses_its_signal_and_fails_for_a_missing_
         assert_eq!(next(&mut feed).await, Ok(level));
     }
     assert!(matches!(next(&mut gauge.runs().watch()).await, Err(FeedError::Failed(_))));
+    assert!(matches!(next(&mut gauge.plus(u32::MAX).watch()).await, Err(FeedError::Failed(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_that_expects_a_result_runs_a_version_without_one_only_after_a_change() {
+    let [a, b] = nodes().await;
+    let gauge = registered(&a).await;
+    let mut feed = OtherRef::resolve(&b, "gauge").await.unwrap().plus(0).watch();
+    for level in 0..3 {
+        gauge.set(level).await.unwrap();
+        assert_eq!(next(&mut feed).await, Ok(level));
+    }
+    assert_silent(&mut feed).await;
+    assert_eq!(gauge.runs().await, Ok(3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -370,7 +384,7 @@ async fn an_actor_can_attach_a_watch_of_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_follows_an_entity_from_a_node_that_refuses_its_signal_to_one_that_takes_it() {
+async fn a_watch_follows_an_entity_from_a_version_that_returns_a_result_to_one_that_does_not() {
     let nodes = nodes().await;
     let [new, old] = owners(&nodes).await;
     old.entities_with("gauges", EntityOptions::<Other>::new().shards(1)).await.unwrap();

@@ -6,6 +6,9 @@ use umbel_agents::{Attachment, ToolError, ToolOutput, ToolResult};
 /// The key in `_meta` by which an endpoint of Umbel states whether a failed call ran: `no`, `yes` or `unknown`.
 pub(crate) const EXECUTED: &str = "umbel/executed";
 
+/// The key in `_meta` for the bare reason of an unknown outcome, whose text also has words for the model.
+pub(crate) const REASON: &str = "umbel/reason";
+
 /// The key in `_meta` by which an endpoint of Umbel states that the structured content only repeats the parts.
 pub(crate) const REPEATED: &str = "umbel/repeated";
 
@@ -23,8 +26,7 @@ pub(crate) fn of_call(result: &Value) -> ToolResult {
     let text = lines.join("\n");
     // Only the cautious statement is believed: "no" would invite a second call.
     if result["_meta"][EXECUTED] == "unknown" {
-        let prefix = ToolError::Unknown(String::new()).to_string();
-        return Err(ToolError::Unknown(text.strip_prefix(&prefix).unwrap_or(&text).into()));
+        return Err(ToolError::Unknown(result["_meta"][REASON].as_str().map_or(text, Into::into)));
     }
     Err(ToolError::Failed(text))
 }

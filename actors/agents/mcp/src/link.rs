@@ -352,7 +352,7 @@ impl Link {
             self.pause(outage);
         }
         let result = answer.unwrap_or_else(|why| Err(failed(why)));
-        if matches!(result, Err(ToolError::Unknown(_) | ToolError::NotExecuted(_))) {
+        if !matches!(result, Ok(_) | Err(ToolError::Failed(_))) {
             // Listing shows whether the connection still works.
             self.changed.notify_one();
         }

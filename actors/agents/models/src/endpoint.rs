@@ -193,7 +193,7 @@ impl Endpoint {
         if error.is_builder() || (error.is_connect() && is_tls) {
             ModelError::NotSent(why)
         } else if error.is_connect() {
-            ModelError::Unavailable { why, retry_after: None }
+            ModelError::Unavailable { why, status: None, retry_after: None }
         } else {
             ModelError::Cut { after_bytes: 0 }
         }

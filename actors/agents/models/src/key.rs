@@ -43,7 +43,7 @@ impl Key {
         };
         key.unwrap_or_else(|_| Err("it took more than 30 s".into())).map_err(|why| {
             let why = format!("the key was not renewed: {why}");
-            ModelError::Unavailable { why, retry_after: None }
+            ModelError::Unavailable { why, status: None, retry_after: None }
         })
     }
 }

@@ -135,9 +135,12 @@ impl Refusal<'_> {
             status @ (408 | 409 | 429 | 500..) => {
                 tracing::debug!(target: "umbel::agent", status, text, "the model's server has failed");
                 let delay = number(&words, &["\"retrydelay\":\"#"]).map(Duration::from_secs);
-                // An agent recognises the status 500 by the end of this text.
                 let why = format!("it answered with status {status}");
-                ModelError::Unavailable { why, retry_after: self.retry_after.or(delay) }
+                ModelError::Unavailable {
+                    why,
+                    status: Some(status),
+                    retry_after: self.retry_after.or(delay),
+                }
             }
             status => ModelError::Refused { status, text },
         }

@@ -5,8 +5,6 @@ use std::time::Duration;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-use crate::compat;
-
 /// The reason why a model gave no answer.
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -27,6 +25,8 @@ pub enum ModelError {
     Unavailable {
         /// The cause. Operators see it, so it must not quote a prompt.
         why: String,
+        /// The HTTP status, if the server has answered.
+        status: Option<u16>,
         /// The wait that the server has asked for.
         retry_after: Option<Duration>,
     },
@@ -73,10 +73,10 @@ impl ModelError {
 
     /// Returns whether the status was 500, which stands for an outage or for a request that breaks the server.
     pub(crate) fn is_internal(&self) -> bool {
-        match self {
-            Self::Unavailable { why, .. } => compat::is_status_500(why),
-            other => matches!(other, Self::Refused { status: 500, .. }),
-        }
+        matches!(
+            self,
+            Self::Unavailable { status: Some(500), .. } | Self::Refused { status: 500, .. }
+        )
     }
 
     /// Returns the text that operators see. A server's text can quote a prompt, and one bad prompt is no outage.

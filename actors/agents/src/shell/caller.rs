@@ -76,7 +76,7 @@ impl Caller {
             sender.pace(kind)?;
         }
         sender.deliver(&receiver, prompt).await.map_err(|why| match why {
-            AgentError::Interrupted(why) => ToolError::lost(why),
+            AgentError::Interrupted(why) => ToolError::Lost(why),
             other => other.into(),
         })?;
         Ok("delivered".into())
@@ -108,7 +108,7 @@ impl Caller {
         };
         let memory = agent.setup.memory.as_ref().expect("the builder has checked the memory");
         memory.remember(note).await.map_err(|why| match why {
-            StoreError::Failed(why) => ToolError::lost(why),
+            StoreError::Failed(why) => ToolError::Lost(why),
             other => ToolError::Unknown(other.to_string()),
         })?;
         Ok("stored".into())

@@ -18,6 +18,7 @@ use crate::enforcer::{Case, Consent, Holder, Permit, Ruling};
 use crate::feed::Progress;
 use crate::kind::Provider;
 use crate::mail::{Done, Miss};
+use crate::migrate;
 use crate::prompt::Tether;
 use crate::session::{Call, Change, Item, Started};
 use crate::turn::Step;
@@ -197,10 +198,9 @@ impl Work {
 
     /// Returns whether the conversation has an equal call whose outcome is unknown.
     fn may_have_run_before(&self, Call { request, .. }: &Call) -> bool {
-        let unknown = ToolError::Unknown(String::new()).to_string();
         self.session.items.iter().flat_map(Item::calls).any(|it| {
             it.request.name == request.name
-                && it.result.as_ref().is_some_and(|it| it.starts_with(&unknown))
+                && it.result.as_deref().is_some_and(migrate::is_unknown)
                 && read(&it.request.arguments) == read(&request.arguments)
         })
     }
@@ -289,7 +289,7 @@ impl Work {
             drop(allotment);
             result.as_ref().err().into_iter().for_each(|why| mark_failed(&own_span, why.decision()));
             match result {
-                Err(ToolError::Unknown(why)) if is_final => Done::Call(at, unknown(why)),
+                Err(ToolError::Unknown(_) | ToolError::Lost(_)) if is_final => Done::Call(at, result),
                 Err(why) => Done::Missed(at, Miss { why, took: since.elapsed(), is_in_doubt }),
                 other => Done::Call(at, other),
             }

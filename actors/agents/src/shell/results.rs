@@ -29,16 +29,20 @@ impl Work {
             warnings.into_iter().for_each(|it| self.change(Change::warning(it)));
         }
         let decision = result.as_ref().err().map_or("done", ToolError::decision);
-        let result = match result {
+        let result = match result.map_err(ToolError::settled) {
             Ok(ToolOutput { text, labels, attachments, .. }) => {
                 if !labels.is_subset(&self.session.labels) {
                     self.change(Change::Labelled(labels));
                 }
                 Ok(self.attach(at, redact(text, &fields), attachments))
             }
-            Err(ToolError::NotExecuted(why)) => Err(ToolError::NotExecuted(hide(why))),
+            Err(ToolError::NotExecuted(why) | ToolError::Unavailable(why)) => {
+                Err(ToolError::NotExecuted(hide(why)))
+            }
             Err(ToolError::Failed(why)) => Err(ToolError::Failed(hide(why))),
-            Err(ToolError::Unknown(why)) => Err(ToolError::Unknown(hide(why))),
+            Err(ToolError::Unknown(why) | ToolError::Lost(why)) => {
+                Err(ToolError::Unknown(hide(why)))
+            }
         };
         let (name, tools) = (&call.request.name, self.agent.kind.tools());
         let labels = tools.get(name).into_iter().flat_map(|it| it.0.labels.clone()).collect();

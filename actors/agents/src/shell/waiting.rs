@@ -7,8 +7,8 @@ use std::time::Duration;
 use tracing::Span;
 
 use super::work::{Work, unknown};
-use crate::compat::given_up;
 use crate::mail::{Done, Miss};
+use crate::migrate::given_up;
 use crate::outage::Times;
 use crate::session::{Change, Started};
 use crate::text::matches;
@@ -86,7 +86,7 @@ impl Work {
         }
         let is_outage = why.is_outage()
             || (!matches!(why, ToolError::Failed(_)) && self.outages.failures(at) > 0);
-        let result = match why {
+        let result = match why.settled() {
             ToolError::NotExecuted(why) if is_in_doubt => {
                 unknown(format!("its repetition did not run: {why}"))
             }
@@ -102,7 +102,8 @@ impl Work {
     fn may_repeat(&self, at: usize, why: &ToolError) -> bool {
         let call = &self.session.calls()[at];
         let is_idempotent = call.started.as_ref().is_some_and(|it| it.idempotent);
-        (why.is_void() || (is_idempotent && matches!(why, ToolError::Unknown(_))))
+        (why.is_void()
+            || (is_idempotent && matches!(why, ToolError::Unknown(_) | ToolError::Lost(_))))
             && self.awaits(&call.request.name)
             && self.session.turn.as_ref().is_some_and(|it| it.ending.is_none())
     }

@@ -8,13 +8,14 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde_json::Value;
+use umbel_services::__private::{Limiter, is_failed_turn};
 use umbel_services::{
     CallError, CallOptions, Executed, Method, RequestId, ServiceHandle, ServiceManager,
 };
 
 use crate::description::{describe, parse};
 use crate::output::shown;
-use crate::{BoxFuture, Permit, Tool, ToolError, ToolOutput, ToolResult, ToolSource, compat};
+use crate::{BoxFuture, Permit, Tool, ToolError, ToolOutput, ToolResult, ToolSource};
 
 pub(crate) struct MethodTool<M> {
     services: ServiceManager,
@@ -92,12 +93,12 @@ impl<M: Method> ToolSource for MethodTool<M> {
 fn error<M: Method>(why: CallError, has_waited: bool) -> ToolError {
     let is_away = match &why {
         // The failure of a durable actor's own method is transient too, but that method has run.
-        CallError::Failed(it) => it.is_transient && !compat::is_failed_turn(it),
+        CallError::Failed(it) => it.is_transient && !is_failed_turn(it),
         // The calls that have waited return together, so they may exceed a limit that fits otherwise.
         CallError::Rejected { by, .. } => {
-            by == "circuit breaker" || (has_waited && (by == "bulkhead" || by == "rate limit"))
+            Limiter::named(by).is_some_and(|it| it == Limiter::CircuitBreaker || has_waited)
         }
-        CallError::Lost { .. } if M::IDEMPOTENT => return ToolError::lost(why),
+        CallError::Lost { .. } if M::IDEMPOTENT => return ToolError::Lost(why.to_string()),
         other => other.executed() == Executed::No && other.is_the_services(),
     };
     if is_away { ToolError::unavailable(why) } else { why.into() }

@@ -322,7 +322,7 @@ async fn a_chat_of_a_guest_that_is_longer_than_the_window_is_answered() {
 async fn a_stream_reports_that_it_waits_for_the_model() {
     let place = Place::new().await;
     let down = |_: &ModelRequest| {
-        Err(ModelError::Unavailable { why: "refused".into(), retry_after: None })
+        Err(ModelError::Unavailable { why: "refused".into(), status: None, retry_after: None })
     };
     let (_agents, url) = serve(&place, Script::new().then(down)).await;
     let messages = json!([{ "role": "user", "content": "hello" }]);

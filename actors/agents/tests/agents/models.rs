@@ -10,7 +10,7 @@ use umbel_agents::*;
 use umbel_testkit::agents::*;
 
 fn down() -> ModelError {
-    ModelError::Unavailable { why: "connection refused".into(), retry_after: None }
+    ModelError::Unavailable { why: "connection refused".into(), status: None, retry_after: None }
 }
 
 fn refused(status: u16) -> ModelError {
@@ -60,7 +60,11 @@ async fn a_lasting_failure_ends_the_turn_with_the_last_error() {
 
 #[tokio::test(start_paused = true)]
 async fn the_agent_waits_as_long_as_the_server_asks_unless_the_turn_has_less_time() {
-    let busy = |wait| ModelError::Unavailable { why: "busy".into(), retry_after: Some(wait) };
+    let busy = |wait| ModelError::Unavailable {
+        why: "busy".into(),
+        status: None,
+        retry_after: Some(wait),
+    };
     let since = Instant::now();
     assert_eq!(after_payment(busy(2 * MINUTE), 1).await.0.end, End::Answered);
     assert!(since.elapsed() >= 2 * MINUTE);

@@ -22,7 +22,7 @@ async fn the_relayed_requests_of_version_1_are_served_and_an_unknown_one_is_refu
 }
 
 #[tokio::test]
-async fn an_outcome_has_its_cached_tokens_in_json_and_keeps_its_bytes_in_a_remote_message() {
+async fn an_outcome_has_its_cached_tokens_in_json_and_in_a_remote_message() {
     for cached in [CachedTokens::default(), CachedTokens::new(2, 1)] {
         let place = Place::new().await;
         let model = Script::new().answers(Answer::text("Hi").with_cached(cached));
@@ -30,15 +30,12 @@ async fn an_outcome_has_its_cached_tokens_in_json_and_keeps_its_bytes_in_a_remot
         let mut json = json!(it);
         assert_eq!(serde_json::from_value::<Outcome>(json.clone()).unwrap().cached, cached);
 
-        let (mut old, mut new) = (Vec::new(), Vec::new());
-        let fields = (&it.text, &it.end, it.spent, it.usage, &it.sources, &it.labels, &it.warnings);
-        codec::encode(&fields, &mut old, 4096).unwrap();
-        codec::encode_message(&it, &mut new, 4096).unwrap();
-        assert_eq!(new, old);
+        let mut bytes = Vec::new();
+        codec::encode_message(&it, &mut bytes, 4096).unwrap();
+        assert_eq!(codec::decode_message::<Outcome>(&bytes, codec::Limits::default()).unwrap(), it);
 
         it.cached = CachedTokens::default();
         json.as_object_mut().unwrap().remove("cached");
         assert_eq!(serde_json::from_value::<Outcome>(json).unwrap(), it);
-        assert_eq!(codec::decode_message::<Outcome>(&old, codec::Limits::default()).unwrap(), it);
     }
 }

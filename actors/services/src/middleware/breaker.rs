@@ -13,6 +13,7 @@ use umbel_actors::{Subscription, Topic};
 
 use self::state::{Breaker, Verdict};
 pub use self::state::{BreakerOptions, BreakerState};
+use super::Limiter;
 use crate::call::Call;
 use crate::chain::{Chain, Link};
 use crate::error::CallError;
@@ -155,7 +156,7 @@ impl BreakerLink {
         let service = self.shared.name.to_string();
         metrics::counter!("umbel_service_breaker_rejected_total", "service" => service)
             .increment(1);
-        let (by, why) = ("circuit breaker".into(), "the service is failing".into());
+        let (by, why) = (Limiter::CircuitBreaker.name().into(), "the service is failing".into());
         CallError::Rejected { by, why, again_after: Some(again_after) }
     }
 }

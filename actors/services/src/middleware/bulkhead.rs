@@ -7,6 +7,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::limit::GlobalConcurrencyLimitLayer;
 
+use super::Limiter;
 use crate::call::Call;
 use crate::chain::{Chain, Link};
 use crate::error::CallError;
@@ -102,7 +103,7 @@ impl Link for BulkheadLink {
                 let service = call.context.service.to_string();
                 metrics::counter!("umbel_service_bulkhead_rejected_total", "service" => service)
                     .increment(1);
-                CallError::Rejected { by: "bulkhead".into(), why, again_after: None }
+                CallError::Rejected { by: Limiter::Bulkhead.name().into(), why, again_after: None }
             };
             let permit = match permits.try_acquire() {
                 Ok(permit) => permit,

@@ -9,7 +9,7 @@ use governor::state::{InMemoryState, NotKeyed};
 use governor::{Quota, RateLimiter};
 use tokio::time::Instant;
 
-use super::{Flow, Middleware};
+use super::{Flow, Limiter, Middleware};
 use crate::call::Call;
 use crate::error::CallError;
 
@@ -49,7 +49,7 @@ impl Middleware for RateLimit {
             Err(until) => {
                 let now = self.clock.now();
                 Err(CallError::Rejected {
-                    by: "rate limit".into(),
+                    by: Limiter::RateLimit.name().into(),
                     why: format!("limit of {} calls per second reached", self.calls_per_second()),
                     again_after: Some(until.wait_time_from(now)),
                 })

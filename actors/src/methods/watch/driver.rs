@@ -15,7 +15,6 @@ use crate::address::{ASK_DEADLINE, AddressKey};
 use crate::error::AskError;
 use crate::live::error::{FeedError, stopped};
 use crate::message::ask::reply::Answer;
-use crate::methods::encoding::OTHER_KIND;
 use crate::methods::{DurableError, Error};
 use crate::runtime::clock::after;
 use crate::system::System;
@@ -114,9 +113,6 @@ impl<'a> Driver<'a> {
                     () = moved => Ok(()),
                 }
             }
-            Err(Error::Unsupported(why)) if why.contains(OTHER_KIND) => {
-                self.do_without_signal().await
-            }
             // A link that has too many signals fails the encoding.
             Err(Error::Ask(AskError::Unencodable(_))) => self.do_without_signal().await,
             Err(why) => {
@@ -131,7 +127,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Asks at intervals for a while, because the actor's node refuses the signal, or the link takes no more.
+    /// Asks at intervals for a while, because the link takes no more signals.
     async fn do_without_signal(&mut self) -> Result<(), FeedError> {
         for _ in 0..PLAIN_ASKS {
             let (began, permit) = self.until_due().await?;

@@ -51,8 +51,8 @@ impl Server {
             Err(match chance.below(3) {
                 _ if self.host.mutant() == Some(Mutant::GivesUp) => ModelError::NotSent(why),
                 0 => ModelError::Refused { status: 502, text: why },
-                1 => ModelError::Unavailable { why, retry_after: Some(5 * STEP) },
-                _ => ModelError::Unavailable { why, retry_after: None },
+                1 => ModelError::Unavailable { why, status: None, retry_after: Some(5 * STEP) },
+                _ => ModelError::Unavailable { why, status: None, retry_after: None },
             })
         } else if input_tokens > WINDOW_TOKENS {
             // Some servers name the sizes, and some do not.

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use umbel_agents::{ToolError, ToolOutput};
 
 use super::offer::{Answer, Offer, Returned};
-use crate::content::{EXECUTED, REPEATED};
+use crate::content::{EXECUTED, REASON, REPEATED};
 
 /// Maximum length of an answer. It is sent as text and as JSON, and the SDK for Python refuses events above 1 MiB.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
@@ -145,10 +145,13 @@ fn result(answer: Answer) -> CallToolResult {
         }
         Err(why) => {
             result["_meta"][EXECUTED] = match why {
-                ToolError::NotExecuted(_) => "no".into(),
+                ToolError::NotExecuted(_) | ToolError::Unavailable(_) => "no".into(),
                 ToolError::Failed(_) => "yes".into(),
-                ToolError::Unknown(_) => "unknown".into(),
+                _ => "unknown".into(),
             };
+            if let ToolError::Unknown(reason) = &why {
+                result["_meta"][REASON] = reason.as_str().into();
+            }
             json!([text_block(&why.to_string())])
         }
     };

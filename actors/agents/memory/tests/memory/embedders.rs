@@ -28,9 +28,11 @@ impl Embedder for Picky {
     ) -> BoxFuture<'a, Result<Vec<Vec<f32>>, ModelError>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
         let embed = |it: &String| match it {
-            _ if it.len() > self.bytes_max => {
-                Err(ModelError::Unavailable { why: "status 500".into(), retry_after: None })
-            }
+            _ if it.len() > self.bytes_max => Err(ModelError::Unavailable {
+                why: "status 500".into(),
+                status: Some(500),
+                retry_after: None,
+            }),
             _ if it.contains("taboo") => {
                 Err(ModelError::Refused { status: 400, text: "no".into() })
             }

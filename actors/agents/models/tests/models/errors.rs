@@ -23,6 +23,17 @@ fn message(text: &str) -> String {
 }
 
 #[tokio::test]
+async fn an_unavailable_server_is_reported_with_its_status() {
+    for sent in [500, 502] {
+        let error = error_of(sent, message("no")).await;
+        assert!(
+            matches!(error, ModelError::Unavailable { status: Some(it), .. } if it == sent),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_passing_failure_is_unavailable_at_once_and_quotes_no_prompt() {
     let event = |error: &str| (200, format!("data: {{\"error\":{error}}}\n\n"));
     let events =

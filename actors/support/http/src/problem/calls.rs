@@ -183,9 +183,7 @@ impl From<Failure> for Problem {
             (ErrorClass::Refused, _) if let Some(problem) = why.details::<Self>() => {
                 chosen(problem)
             }
-            (ErrorClass::Refused, Some(code))
-                if why.details::<serde::de::IgnoredAny>().is_none() =>
-            {
+            (ErrorClass::Refused, Some(code)) => {
                 refused(&why).detail(&why.message).with("code", code.as_str().into())
             }
             (ErrorClass::Internal, None) if !why.is_unexpected() => {

@@ -27,6 +27,9 @@ const SEARCHES: &[&str] = &[
     "strip_suffix",
 ];
 
+/// The modules that read the texts of errors in stored data, which has no other form of these facts.
+const STORED_TEXT_READERS: &[&str] = &["umbel_agents::migrate", "umbel_services::migrate"];
+
 pub(super) fn places(modules: &Modules) -> Vec<Place> {
     let texts = modules.items().filter_map(|(_, item)| match item {
         Item::Const(it) => literal(&it.expr).map(|_| it.ident.to_string()),
@@ -66,7 +69,8 @@ impl Search {
 
     /// Records a decision by a text, if its origin is known.
     fn decision(&mut self, origin: Option<Kind>) {
-        if let Some(kind) = origin {
+        let is_stored = STORED_TEXT_READERS.contains(&self.module.as_str());
+        if let Some(kind) = origin.filter(|kind| !is_stored || *kind != Kind::ErrorText) {
             self.add(kind, self.scope.items.join("::"));
         }
     }
@@ -241,11 +245,10 @@ impl Visit<'_> for Search {
     }
 
     fn visit_expr_path(&mut self, it: &syn::ExprPath) {
-        if let [.., module, function] = &segments(&it.path)[..]
+        if let [.., module, _] = &segments(&it.path)[..]
             && module == "guess"
         {
-            let reads_text = function == "is_unanswered";
-            self.decision(Some(if reads_text { Kind::ErrorText } else { Kind::TypeName }));
+            self.decision(Some(Kind::TypeName));
         }
     }
 
