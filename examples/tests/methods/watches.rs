@@ -230,9 +230,9 @@ async fn a_watch_that_expects_a_result_runs_a_version_without_one_only_after_a_c
     let mut feed = OtherRef::resolve(&b, "gauge").await.unwrap().plus(0).watch();
     for level in 0..3 {
         gauge.set(level).await.unwrap();
-        assert_eq!(next(&mut feed).await, Ok(level));
+        assert_eq!(next(&mut feed).await, Ok(Ok(level)));
     }
-    assert_silent(&mut feed).await;
+    timeout(30 * SECOND, feed.recv()).await.unwrap_err();
     assert_eq!(gauge.runs().await, Ok(3));
 }
 
