@@ -47,8 +47,6 @@ const BACKOFF: Duration = Duration::from_millis(500);
 /// The entities that the previous holder of a shard has sent ahead, encoded.
 #[derive(Default)]
 pub(crate) struct Transfer {
-    /// States in the bare form of [`Handoff::States`](inbox::Handoff::States).
-    pub(crate) states: Vec<Vec<u8>>,
     pub(crate) records: Vec<Vec<u8>>,
 }
 

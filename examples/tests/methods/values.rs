@@ -164,7 +164,7 @@ async fn a_spawned_actor_gets_arguments_with_names_also_from_a_node_that_does_no
     }
 }
 
-/// Neither RON nor the order of fields can carry this state.
+/// A state that needs names, one of which is no identifier.
 #[derive(Default, Serialize, Deserialize)]
 struct Diary {
     #[serde(rename = "@events")]

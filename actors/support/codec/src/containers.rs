@@ -216,6 +216,7 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
         if self.decoder.level.has_names() {
+            self.decoder.input.note_struct(fields);
             return visitor.visit_map(self.content()?.entries()?);
         }
         visitor.visit_seq(self.fields(fields.len())?)

@@ -73,8 +73,12 @@ impl<'a, 'de> Decoder<'a, 'de> {
     /// Reads an option, and returns the decoder for its content.
     #[inline]
     fn option(self) -> Result<Option<Self>, Fault<DecodeError>> {
-        if self.level.has_names() && !matches!(self.input.rest(), [tag::NULL | tag::SOME, ..]) {
-            return self.descend().map(Some);
+        if self.level.has_names() {
+            match self.input.rest() {
+                [tag::NULL | tag::SOME, ..] => {}
+                [tag::NONE, ..] => return self.input.read::<u8>().map(|_| None),
+                _ => return self.descend().map(Some),
+            }
         }
         // Both forms have the same numbers here.
         match self.input.read::<u8>()? {
@@ -131,8 +135,9 @@ impl<'a, 'de> Decoder<'a, 'de> {
     fn named_fields(
         self,
         name: &str,
-        fields: &[&str],
+        fields: &'static [&'static str],
     ) -> Result<Entries<'a, 'de>, Fault<DecodeError>> {
+        self.input.note_struct(fields);
         let mut inside = self.descend()?;
         let mut len = inside.len(tag::MAP)?;
         let mut ahead = Input::new(inside.input.rest(), *inside.input.limits());
@@ -354,6 +359,6 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
 
     #[inline]
     fn is_human_readable(&self) -> bool {
-        self.level.has_names()
+        self.level.has_names() && !self.input.is_compact
     }
 }

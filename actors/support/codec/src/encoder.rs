@@ -145,14 +145,27 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
         UNSIGNED as u128 { serialize_u128: u128 }
         F32 as f32 { serialize_f32: f32 }
         F64 as f64 { serialize_f64: f64 }
-        TEXT as String { serialize_char: char }
         TEXT as &str { serialize_str: &str }
         BYTES as &[u8] { serialize_bytes: &[u8] }
     }
 
     #[inline]
+    fn serialize_char(self, value: char) -> Result<(), Fault<EncodeError>> {
+        if !self.level.has_names() {
+            self.output.write(&value)
+        } else if self.output.style.is_explicit {
+            self.output.token(tag::CHAR, value)
+        } else {
+            self.serialize_str(value.encode_utf8(&mut [0; 4]))
+        }
+    }
+
+    #[inline]
     fn serialize_none(self) -> Result<(), Fault<EncodeError>> {
-        if self.level.has_names() { self.serialize_unit() } else { self.output.write(&0_u8) }
+        if !self.level.has_names() {
+            return self.output.write(&0_u8);
+        }
+        self.output.token(if self.output.style.is_explicit { tag::NONE } else { tag::NULL }, ())
     }
 
     #[inline]
@@ -294,6 +307,6 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
     /// serde reads tagged and flattened values from a buffer, which always claims to be readable.
     #[inline]
     fn is_human_readable(&self) -> bool {
-        self.level.has_names()
+        self.level.has_names() && !self.output.style.is_compact
     }
 }

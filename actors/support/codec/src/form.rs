@@ -162,7 +162,7 @@ pub fn decode_named_state<T: DeserializeOwned>(bytes: &[u8]) -> Option<Result<T,
     Some(decode_names(input))
 }
 
-fn decode_names<T: DeserializeOwned>(mut input: Input<'_>) -> Result<T, DecodeError> {
+pub(super) fn decode_names<T: DeserializeOwned>(mut input: Input<'_>) -> Result<T, DecodeError> {
     let mut decoded = Err(DecodeError::Truncated);
     read_names(&mut input, &mut |decoder| {
         decoded = Ok(T::deserialize(decoder)?);

@@ -1,3 +1,5 @@
+use std::cell::RefCell;
+
 use bincode::config::Configuration;
 use bincode::de::read::Reader;
 use bincode::de::{Decode, Decoder as _, DecoderImpl};
@@ -21,10 +23,22 @@ pub(super) struct Input<'de> {
     pub(super) has_tag: bool,
     /// True if a field that the type lacks is no error.
     pub(super) skips_unknown: bool,
+    /// True if the named form was written in the [compact style](super::output::Style::is_compact).
+    pub(super) is_compact: bool,
     /// The name of the latest field, for errors.
     pub(super) field: &'de str,
     /// The list of the decoded variants, if a trial needs it.
     pub(super) variants: Option<&'de Variants>,
+    /// The list of the decoded structs, if a check needs it.
+    pub(super) structs: Option<&'de RefCell<Vec<Struct>>>,
+}
+
+/// A struct in the named form.
+pub(super) struct Struct {
+    /// The length of the input from its first token on.
+    pub(super) remaining: usize,
+    /// The names that its type reads, with their aliases.
+    pub(super) fields: &'static [&'static str],
 }
 
 impl<'de> Input<'de> {
@@ -39,8 +53,17 @@ impl<'de> Input<'de> {
             lacks_names: false,
             has_tag: false,
             skips_unknown: false,
+            is_compact: false,
             field: "",
             variants: None,
+            structs: None,
+        }
+    }
+
+    /// Notes that a struct begins with the next token.
+    pub(super) fn note_struct(&mut self, fields: &'static [&'static str]) {
+        if let Some(structs) = self.structs {
+            structs.borrow_mut().push(Struct { remaining: self.remaining(), fields });
         }
     }
 

@@ -25,8 +25,8 @@
 //! the sender, which can react to it.
 
 // For maintainers: `choice` selects the form of a message, and the key of an entity always travels by position.
-// `comparison` finds out whether a value changes when its own type reads it. Messages, the states of moving
-// entities and durable actors all use it.
+// `comparison` finds out whether a value changes when its own type reads it. Messages and durable actors
+// use it. `state` encodes the states of moving entities.
 
 mod bytes;
 mod choice;
@@ -48,6 +48,7 @@ pub mod pass;
 mod read_back;
 mod sampler;
 mod sites;
+mod state;
 mod token;
 mod variants;
 
@@ -102,7 +103,8 @@ use output::Output;
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::read_back::{check_names, check_value, damage_in_json, keeps_more};
+    pub use crate::read_back::{check_names, check_value, damage_in_json};
+    pub use crate::state::{EncodedState, decode_state, encode_state};
 
     pub mod comparison {
         pub use crate::comparison::{Comparison, Difference, Edit, Edits, Node, grouped, tokens};

@@ -35,16 +35,31 @@ pub(super) struct Output<'o> {
     pub(super) somes_written: usize,
 }
 
-/// The variations of the named form. Only the first leaves the process, and the others serve comparisons.
+/// The variations of the named form. The first three leave the process, and the others serve comparisons.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Style {
     /// True if `Some` is left out before a null, too.
     pub(super) omits_some: bool,
+    /// True if each `Some` is written, and if `None` and `char` have tokens of their own.
+    pub(super) is_explicit: bool,
+    /// True if a type that has a form for people and one for machines writes the second.
+    pub(super) is_compact: bool,
     /// True if a long sequence of bytes is one token.
     pub(super) packs_bytes: bool,
     /// True if a field that `skip_serializing_if` leaves out is a null. Under `flatten`, serde does not report
     /// such fields, so one entry with a null as its name stands for them.
     pub(super) shows_skipped: bool,
+}
+
+impl Style {
+    /// The default, for constants.
+    pub(super) const PLAIN: Self = Self {
+        omits_some: false,
+        is_explicit: false,
+        is_compact: false,
+        packs_bytes: false,
+        shows_skipped: false,
+    };
 }
 
 impl<'o> Output<'o> {
@@ -107,7 +122,7 @@ impl<'o> Output<'o> {
     #[inline(never)]
     pub(super) fn token<T: Encode>(&mut self, tag: u8, value: T) -> Result<(), Fault<EncodeError>> {
         let somes = std::mem::take(&mut self.somes);
-        if tag == tag::NULL && !self.style.omits_some {
+        if self.style.is_explicit || (tag == tag::NULL && !self.style.omits_some) {
             self.somes_written += somes;
             (0..somes).try_for_each(|_| self.write(&tag::SOME))?;
         }

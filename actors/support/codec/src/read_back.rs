@@ -15,9 +15,9 @@ use super::sites::{Known, Sites};
 use super::{EncodeError, Limits, pass};
 
 /// The style in which the copies from two encodings are compared.
-const PACKED: Style = Style { omits_some: false, packs_bytes: true, shows_skipped: false };
+const PACKED: Style = Style { packs_bytes: true, ..Style::PLAIN };
 
-const WITH_SKIPPED: Style = Style { omits_some: false, packs_bytes: false, shows_skipped: true };
+const WITH_SKIPPED: Style = Style { shows_skipped: true, ..Style::PLAIN };
 
 const KEY_NEEDS_NAMES: &str = "its key would not be read as it was written; put a variant with serde's `skip` \
     last, and use no `tag`, `untagged` or `flatten` in a key";
@@ -90,7 +90,7 @@ pub fn damage_in_json<T: Serialize>(
 }
 
 /// Returns whether the copy `one` has kept a part of the original that the copy `other` has changed.
-pub fn keeps_more<T: Serialize>(original: &T, one: &T, other: &T) -> bool {
+pub(super) fn keeps_more<T: Serialize>(original: &T, one: &T, other: &T) -> bool {
     let text = |value| transcript_of(value, PACKED);
     let [Some(original), Some(one), Some(other)] = [original, one, other].map(text) else {
         return false;

@@ -7,6 +7,7 @@ mod names;
 mod nesting;
 mod properties;
 mod refusals;
+mod states;
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -19,6 +19,8 @@ pub(super) mod tag {
     pub(crate) const BYTES: u8 = 8;
     pub(crate) const SEQUENCE: u8 = 9;
     pub(crate) const MAP: u8 = 10;
+    pub(crate) const NONE: u8 = 11;
+    pub(crate) const CHAR: u8 = 12;
 }
 
 /// A value without parts, or the beginning of one with parts.
@@ -35,6 +37,8 @@ pub(super) enum Token<'de> {
     Bytes(&'de [u8]),
     Sequence(usize),
     Map(usize),
+    None,
+    Char(char),
 }
 
 /// The variant of an enum, in either form.
@@ -58,6 +62,8 @@ impl<'de> Token<'de> {
             tag::BYTES => Self::Bytes(input.read_bytes()?),
             tag::SEQUENCE => Self::Sequence(input.read_len()?),
             tag::MAP => Self::Map(input.read_len()?),
+            tag::NONE => Self::None,
+            tag::CHAR => Self::Char(input.read()?),
             found => return Err(Fault::custom(format_args!("no value has the tag {found}"))),
         })
     }
@@ -67,7 +73,8 @@ impl<'de> Token<'de> {
     pub(super) fn instead_of(self, expected: &dyn Expected) -> Fault<DecodeError> {
         let found = match self {
             Self::Null => Unexpected::Unit,
-            Self::Some => Unexpected::Option,
+            Self::Some | Self::None => Unexpected::Option,
+            Self::Char(value) => Unexpected::Char(value),
             Self::Bool(value) => Unexpected::Bool(value),
             Self::Unsigned(_) | Self::Signed(_) => Unexpected::Other("integer"),
             Self::F32(_) | Self::F64(_) => Unexpected::Other("floating point"),
@@ -96,6 +103,8 @@ impl<'de> Deserializer<'de> for Token<'de> {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
         match self {
             Self::Null => visitor.visit_unit(),
+            Self::None => visitor.visit_none(),
+            Self::Char(value) => visitor.visit_char(value),
             Self::Bool(value) => visitor.visit_bool(value),
             // Most visitors take no 128 bits.
             Self::Unsigned(wide) => match u64::try_from(wide) {

@@ -13,18 +13,10 @@ use crate::probe::Safeguard;
 /// Takes in everything that the previous holder has sent ahead, before the worker's next message.
 pub(super) fn restore_all(shard: &mut Shard, executor: &mut Executor, transfer: Transfer) {
     let losses = Losses::of_arrival(&executor.host, shard.number);
-    let mut states = transfer.states.into_iter();
     let mut records = transfer.records.into_iter();
     let mut unsaved = VecDeque::new();
     executor.repeat(shard.number, move |shard, executor| {
-        if let Some(state) = states.next() {
-            match executor.idle.read_bare(&state, shard.epoch) {
-                Ok(entity) => {
-                    shard.adopt(executor, entity.key().to_shared(), Some(entity), Vec::new())
-                }
-                Err(why) => losses.add(None, why),
-            }
-        } else if let Some(record) = records.next() {
+        if let Some(record) = records.next() {
             match executor.host.codec.decode(&record) {
                 Ok(Record::Entity(key, snapshot)) => {
                     restore(shard, executor, key, snapshot, &losses)

@@ -162,10 +162,6 @@ impl<E: AsyncEntity> IdleEntities for IdleTable<E> {
     fn create(&mut self, key: &dyn AnyKey, epoch: u64) -> Box<dyn Instance> {
         self.activator.activate(key.typed::<E::Key>().clone(), epoch, None)
     }
-
-    fn read_bare(&mut self, bytes: &[u8], epoch: u64) -> Result<Box<dyn Instance>, String> {
-        self.activator.read_bare(bytes, epoch)
-    }
 }
 
 impl<E: AsyncEntity> Drop for IdleTable<E> {

@@ -28,10 +28,10 @@ pub(super) trait Instance: Any + Send {
     fn call<'a>(&'a mut self, hook: Hook, effects: &'a mut Effects) -> BoxFuture<'a, ActorResult>;
 
     /// Encodes the state. Returns `None` if states do not move.
-    fn write(&self) -> Option<Result<String, String>>;
+    fn write(&self) -> Option<Result<Vec<u8>, String>>;
 
     /// Decodes the state.
-    fn read(&mut self, state: &str) -> Result<(), String>;
+    fn read(&mut self, state: &[u8]) -> Result<(), String>;
 }
 
 /// The entities of one worker that are between two turns, by their shards. They have no boxes.
@@ -60,9 +60,6 @@ pub(super) trait IdleEntities: Any + Send {
 
     /// Returns a new entity, which has no state yet.
     fn create(&mut self, key: &dyn AnyKey, epoch: u64) -> Box<dyn Instance>;
-
-    /// Decodes an entity from the bare form.
-    fn read_bare(&mut self, bytes: &[u8], epoch: u64) -> Result<Box<dyn Instance>, String>;
 }
 
 /// A function that selects entities by their keys and their last uses.

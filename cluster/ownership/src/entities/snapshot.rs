@@ -14,7 +14,7 @@ use super::timers::Timer;
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Snapshot {
     /// The [encoded state](super::state), if it moves.
-    pub(super) state: Option<String>,
+    pub(super) state: Option<Vec<u8>>,
     pub(super) timers: Vec<Timer>,
     /// True if the entity has stopped itself, so that a store of keys must forget it.
     pub(super) has_stopped: bool,

@@ -26,9 +26,6 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause before a message of a move is sent again.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Encoded states. The fingerprint of [`Handoff`] covers this name, so earlier releases depend on it.
-type States = Vec<Vec<u8>>;
-
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote, name = "umbel.Handoff")]
 pub(crate) enum Handoff {
@@ -37,42 +34,30 @@ pub(crate) enum Handoff {
         epoch: u64,
         from: NodeName,
     },
-    /// States in the *bare form*: a key and a state by position. Only release 0.1.1 sends them, to a next holder
-    /// whose status it has not heard in time.
-    States {
+    /// The hand-off records of entities, which go ahead of their shard.
+    Records {
         key: Key,
         epoch: u64,
-        states: States,
-        reply: Reply<()>,
-    },
-    #[message(since = "parcels")]
-    Parcels {
-        key: Key,
-        epoch: u64,
-        parcels: Vec<Vec<u8>>,
+        records: Vec<Vec<u8>>,
         reply: Reply<()>,
     },
     /// Asks for a [loan](crate::holding::loan), or for its renewal. The answer is its time.
-    #[message(since = "parcels")]
     Borrow {
         key: Key,
         epoch: u64,
         lender: SessionId,
         reply: Reply<Duration>,
     },
-    #[message(since = "parcels")]
     Return {
         key: Key,
         epoch: u64,
     },
     /// Announces the actor of a row that has moved. The table has it only after a sync of the voters.
-    #[message(since = "parcels")]
     Opening {
         key: Key,
         opening: Opening,
     },
     /// A request to a shard that waits for its [jobs](crate::holding::jobs).
-    #[message(since = "jobs")]
     Call {
         name: Name,
         request: Vec<u8>,
@@ -118,16 +103,17 @@ impl Actor for Inbox {
 
 impl Handoff {
     fn apply(self, holdings: &mut Holdings) -> Changed {
-        let (key, epoch, transfer, reply) = match self {
-            Self::States { key, epoch, states, reply } => {
-                (key, epoch, Transfer { states, ..Transfer::default() }, reply)
-            }
-            Self::Parcels { key, epoch, parcels, reply } => {
-                (key, epoch, Transfer { records: parcels, ..Transfer::default() }, reply)
-            }
+        match self {
             Self::Marker { key, epoch, from } => {
                 holdings.add_marker(&key, epoch, from);
-                return Changed::NoRow;
+                Changed::NoRow
+            }
+            Self::Records { key, epoch, records, reply } => {
+                if holdings.add_transfer(&key, epoch, Transfer { records }) {
+                    reply.send(());
+                }
+                // Drops the transfer if it came too late.
+                Changed::Row(key)
             }
             Self::Borrow { key, epoch, lender, reply } => {
                 if lender == holdings.session
@@ -135,23 +121,18 @@ impl Handoff {
                 {
                     reply.send(time);
                 }
-                return Changed::NoRow;
+                Changed::NoRow
             }
-            Self::Call { .. } => return Changed::NoRow,
             Self::Return { key, epoch } => {
                 holdings.loans.take_back(&key, epoch);
-                return Changed::NoRow;
+                Changed::NoRow
             }
             Self::Opening { key, opening } => {
                 holdings.add_opening(&key, opening);
-                return Changed::Row(key);
+                Changed::Row(key)
             }
-        };
-        if holdings.add_transfer(&key, epoch, transfer) {
-            reply.send(());
+            Self::Call { .. } => Changed::NoRow,
         }
-        // Drops the transfer if it came too late.
-        Changed::Row(key)
     }
 }
 
@@ -196,16 +177,16 @@ pub(crate) async fn send_records(
     let inbox = of(&holding.shared.node, &next.enrolment).ok_or(AskError::NoSuchActor)?;
     let mut rest = records.into_iter().peekable();
     while rest.peek().is_some() {
-        let (mut parcels, mut bytes) = (Vec::new(), 0);
+        let (mut records, mut bytes) = (Vec::new(), 0);
         while let Some(record) = rest.next_if(|_| bytes < PART_BYTES) {
             bytes += record.len() + 1;
-            parcels.push(record);
+            records.push(record);
         }
         let (key, epoch) = (holding.key.clone(), holding.epoch);
-        let ask = inbox.ask_within(ANSWER_TIMEOUT, |reply| Handoff::Parcels {
+        let ask = inbox.ask_within(ANSWER_TIMEOUT, |reply| Handoff::Records {
             key,
             epoch,
-            parcels,
+            records,
             reply,
         });
         while_enrolled(&holding.shared, next.session, ask).await?;
@@ -226,6 +207,3 @@ pub(crate) async fn while_enrolled(
         () = ended => Err(AskError::NoSuchActor),
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -255,9 +255,8 @@ impl Holdings {
             *arrived = Arrived { epoch, ..Arrived::default() };
         }
         if arrived.epoch == epoch {
-            let items = transfer.states.iter().chain(&transfer.records);
-            arrived.bytes += items.map(|it| it.len() + size_of_val(it)).sum::<usize>();
-            arrived.transfer.states.extend(transfer.states);
+            arrived.bytes +=
+                transfer.records.iter().map(|it| it.len() + size_of_val(it)).sum::<usize>();
             arrived.transfer.records.extend(transfer.records);
         }
         arrived.epoch == epoch

@@ -188,12 +188,12 @@ impl<E: AsyncEntity> Instance for Activation<E> {
         })
     }
 
-    fn write(&self) -> Option<Result<String, String>> {
+    fn write(&self) -> Option<Result<Vec<u8>, String>> {
         let codec = self.environment.options.codec.as_ref()?;
         Some((codec.write)(self.state.as_ref()?))
     }
 
-    fn read(&mut self, state: &str) -> Result<(), String> {
+    fn read(&mut self, state: &[u8]) -> Result<(), String> {
         let codec = self.environment.options.codec.as_ref().ok_or(NO_CODEC)?;
         self.state = Some(Contained::new((codec.read)(state)?));
         Ok(())
@@ -259,17 +259,6 @@ impl<E: AsyncEntity> Activator<E> {
             let entities = self.environment.host.name();
             tracing::error!(target: "umbel", entities, why, "`prepare` has failed for running entities");
         }
-    }
-
-    /// Decodes an entity from the bare form.
-    pub(in crate::entities) fn read_bare(
-        &mut self,
-        bytes: &[u8],
-        epoch: u64,
-    ) -> Result<Box<dyn Instance>, String> {
-        let codec = self.environment.options.codec.as_ref().ok_or(NO_CODEC)?;
-        let (key, state) = (codec.read_bare)(bytes)?;
-        Ok(self.activate(key, epoch, Some(state)))
     }
 
     /// Returns the state of an entity that becomes idle.

@@ -20,7 +20,7 @@ pub struct EntityOptions<E: AsyncEntity> {
     pub(super) resources: Arc<E::Resources>,
     pub(in crate::entities) settings: Settings,
     pub(super) prepare: Option<Arc<Prepare<E>>>,
-    pub(super) codec: Option<Arc<StateCodec<E::Key, E>>>,
+    pub(super) codec: Option<Arc<StateCodec<E>>>,
 }
 
 type Prepare<E> = dyn Fn(&mut E) + Send + Sync;
@@ -113,11 +113,11 @@ impl<E: AsyncEntity> EntityOptions<E> {
     /// Sends the states along in planned moves: when a node leaves, and when shards are rebalanced.
     ///
     /// Fields and variants are identified by their names, so a new version may reorder them, and add
-    /// fields with `#[serde(default)]`. A state may contain no `Address` or `Reply`, and take 63 MiB as
-    /// text. One that cannot be encoded or decoded is logged and dropped.
+    /// fields with `#[serde(default)]`. A state may contain no `Address`, `Reply` or handle, and take
+    /// 63 MiB. One that cannot be encoded or decoded is logged and dropped.
     ///
-    /// A state that its names do not restore, as with `#[serde(rename = "@id")]`, travels by the order of
-    /// its fields, which must then stay as they are. To check this, both nodes decode and drop copies.
+    /// A state is also dropped if it writes a field under another name than it reads, as with
+    /// `#[serde(rename(serialize = "sum"))]`. To check this, the old node decodes and drops copies.
     pub fn move_states(self) -> Self
     where
         E: Serialize + DeserializeOwned,
