@@ -26,7 +26,7 @@ impl Ownership {
     /// [`resume_balancing`](Self::resume_balancing). The pause outlasts changes of the leader and restarts.
     ///
     /// Moves in progress are completed. A node that leaves still hands over, and the actors of a dead
-    /// node still start elsewhere. A leader of a release without this method does not obey the pause.
+    /// node still start elsewhere.
     ///
     /// # Errors
     /// Returns [`OwnershipError::Unknown`] if no majority answers.

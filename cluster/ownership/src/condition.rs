@@ -96,7 +96,7 @@ pub(crate) async fn run(shared: &Shared, session: SessionId) {
                 if leaders.borrow().is_none() {
                     judged_at = Instant::now();
                 }
-                // A leader of an earlier release never answers.
+                // A verdict ends if the leader no longer confirms it.
                 if judged_at.elapsed() > shared.request_timeout() {
                     follow(shared, BTreeSet::new(), &checks);
                 }

@@ -223,7 +223,7 @@ impl Fitness {
 
     /// Returns the rank of a session. Of two ends of a link, the one with the higher rank gives way.
     fn rank(&self, id: SessionId, table: &Grants, verdicts: &Verdicts) -> impl Ord + use<> {
-        // A node without reports has noticed no defect, or is of an earlier release and could not become unready.
+        // A node without reports has noticed no defect.
         self.reports.get(&id).map(|report| {
             let lacks_store = report.lasting().any(|it| matches!(it, Defect::Store(_)));
             let missing_links = verdicts.unlinked.get(&id).map_or(0, BTreeSet::len);

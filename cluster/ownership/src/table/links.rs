@@ -332,7 +332,7 @@ impl Links {
         match packet {
             // Only a node's own link shows that it is present.
             Packet::Status(status) if from.via.is_none() => self.hear(&from.node, status),
-            Packet::Status(_) | Packet::RetiredStatusV1 | Packet::RetiredStatusV2 => {}
+            Packet::Status(_) => {}
             Packet::Request { id, .. } if self.refuses(&from.node) => {
                 let answer = Answer::Refused(Refusal::Invalid);
                 return self.send(from, Packet::Answer { id, answer });
@@ -341,7 +341,7 @@ impl Links {
                 let leader = self.leader.borrow().clone();
                 match leader {
                     Some((leader, _)) if leader.node == self.me => {
-                        return self.send(from, Packet::Found { round, status: self.own().into() });
+                        return self.send(from, Packet::Found { round, status: self.own() });
                     }
                     Some((Path { node, via: None }, _)) if from.via.is_none() => {
                         return self.relay(from, &node, packet);
@@ -350,7 +350,6 @@ impl Links {
                 }
             }
             Packet::Found { round, status } => {
-                let status = status.into();
                 let finding = Finding { at: Instant::now(), path: from.clone(), round, status };
                 self.roster.lock().find(finding);
             }

@@ -13,8 +13,6 @@ use crate::log::quorum::format::version_of;
 /// A packet from one node to another, or to itself. Its variant is identified by position.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Packet {
-    /// A former form of the status, which is dropped. Release 0.1.1 sends it after each `Status`, until it has heard one.
-    RetiredStatusV1,
     Request {
         group: u64,
         id: u64,
@@ -35,10 +33,8 @@ pub(crate) enum Packet {
     /// The leader's answer to a seek.
     Found {
         round: u64,
-        status: ShortStatus,
+        status: Status,
     },
-    /// A second former form of the status, which is sent and dropped in the same way.
-    RetiredStatusV2,
     /// The number of states of entities that the sender has lost, while it or the receiver leaves.
     Lost {
         entities: Name,
@@ -62,7 +58,7 @@ pub(crate) enum Packet {
         id: u64,
         renewed: Renewed,
     },
-    /// A node's report to the leader. Release 0.1.1 drops it, also as a relay.
+    /// A node's report to the leader.
     Condition(Condition),
     /// The answer to a condition: the defects for which the session gives way.
     Verdict {
@@ -125,8 +121,6 @@ impl Path {
 }
 
 /// The state of a node, which it announces after each change and once a second.
-///
-/// The fields after `is_leaving` have their defaults if it has come through a relay, as a [`ShortStatus`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
     /// The id of the node's disk, if it has one that works.
@@ -181,33 +175,6 @@ impl Status {
     /// Returns whether the node has begun to leave.
     pub(crate) fn leaves(&self) -> bool {
         self.is_leaving || self.is_resigning
-    }
-}
-
-/// The part of its [`Status`] with which a leader answers a seek.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ShortStatus {
-    disk: Option<u64>,
-    has_log: bool,
-    group: Option<u64>,
-    index: u64,
-    leads: Option<LeaderEpoch>,
-    voters: Vec<NodeName>,
-    is_leaving: bool,
-}
-
-impl From<Status> for ShortStatus {
-    fn from(status: Status) -> Self {
-        let Status { disk, has_log, group, index, leads, voters, is_leaving, .. } = status;
-        Self { disk, has_log, group, index, leads, voters, is_leaving }
-    }
-}
-
-impl From<ShortStatus> for Status {
-    fn from(status: ShortStatus) -> Self {
-        let ShortStatus { disk, has_log, group, index, leads, voters, is_leaving } = status;
-        let rest = Self { format_max: 1, ..Self::default() };
-        Self { disk, has_log, group, index, leads, voters, is_leaving, ..rest }
     }
 }
 

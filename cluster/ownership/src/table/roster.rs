@@ -281,7 +281,7 @@ impl Roster {
         let (path, status) = self.leader()?;
         let leader_epoch = status.leads?;
         let status = status.clone();
-        // A status that has come through a relay lacks this field.
+        // A leader behind a relay may not know this node's format.
         self.own.is_new = self.status(&path.node).unwrap_or(&self.own).is_new;
         self.last_leader = Some((path.node.clone(), status));
         Some((path, leader_epoch))

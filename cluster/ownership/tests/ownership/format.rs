@@ -207,9 +207,9 @@ impl Extension for Packets {
 async fn an_older_node_in_the_seat_of_a_voter_gets_no_raise_that_it_could_skip_and_is_reported() {
     /// The first status of a node that has only format 1, and its request for the index.
     const STATUS: [u8; 27] =
-        [1, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-    const REQUEST: [u8; 5] = [1, 1, 0, 9, 2];
-    const REFUSAL: [u8; 5] = [1, 2, 9, 1, 5];
+        [1, 8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    const REQUEST: [u8; 5] = [1, 0, 0, 9, 2];
+    const REFUSAL: [u8; 5] = [1, 1, 9, 1, 5];
 
     let (file, _recording) = record_log();
     let mut fleet = Fleet::of("abc").await;

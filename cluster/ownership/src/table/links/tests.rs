@@ -17,30 +17,6 @@ async fn start(network: &MemoryNetwork, name: &str) -> Ownership {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_retired_packets_after_the_first_status_of_release_0_1_1_change_nothing() {
-    let links = Links::new("a".parse().unwrap(), 0);
-    let peer = NodeId { name: "b".parse().unwrap(), incarnation: Incarnation(1) };
-    let status = Status { format_max: 2, ..Status::default() };
-    let packet = [&[1, 10][..], &[0; 15], &[2], &[0; 9]].concat();
-    assert_eq!(encode(&Packet::Status(status.clone())), packet);
-    links.peer_up(&peer);
-    links.heard(&peer, packet);
-    links.heard(&peer, [&[1, 6][..], &[0; 15]].concat());
-    links.heard(&peer, [&[1, 0][..], &[0; 7]].concat());
-    assert_eq!(links.status(&peer.name), Some(status));
-}
-
-#[test]
-fn the_bytes_of_the_answer_to_a_seek_never_change() {
-    let leads = Some(LeaderEpoch { group: 7, number: 3 });
-    let status = Status { group: Some(7), index: 4, leads, ..Status::default() }.into();
-    assert_eq!(
-        encode(&Packet::Found { round: 9, status }),
-        [1, 5, 9, 0, 0, 1, 7, 4, 1, 7, 3, 0, 0]
-    );
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_new_cluster_keeps_format_1_after_the_session_of_a_node_that_its_leader_has_never_heard()
 {
     let a = start(&MemoryNetwork::new(), "a").await;
