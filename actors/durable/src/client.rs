@@ -235,12 +235,10 @@ impl Client {
         if let Some(cluster) = &self.shared.cluster
             && !self.inbox.holds(shard_of(&request.key))
         {
-            let (extensions, request) = (request.extensions(), request.marked());
-            let outcome = match repetition {
-                Repetition::Never => cluster.send(self.kind, request, within).await,
-                _ => cluster.send_repeatable(self.kind, request, extensions, within).await?,
+            return match repetition {
+                Repetition::Never => Ok(cluster.send(self.kind, request, within).await),
+                _ => cluster.send_repeatable(self.kind, request, within).await,
             };
-            return Ok(outcome.unmarked());
         }
         let (caller, outcome) = oneshot::channel();
         self.inbox.submit(request, within, Caller::Local(caller));

@@ -1,7 +1,7 @@
 //! The marks of release 0.1.1, which keeps facts about a message within the texts of that message and of its error.
 //!
-//! Its nodes read no other form, and [`Mail`] cannot gain a field. So rows and requests to other nodes have the marks,
-//! and only this file reads or writes them. Never add one: a new fact gets a column, or an extension of the request.
+//! Its nodes read no other form, and [`Mail`] cannot gain a field. So rows have the marks,
+//! and only this file reads or writes them. Never add one: a new fact gets a column.
 
 #[cfg(test)]
 mod tests;
@@ -9,13 +9,10 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::ser::SerializeTupleVariant;
-use serde::{Deserialize, Serialize, Serializer};
 use umbel_actors::{TRACE_STATE_BYTES_MAX, TraceContext};
 
 use crate::limits::VALUE_BYTES_MAX;
-use crate::request::{self, Outcome, Scope};
-use crate::rows::{Mail, Meta, Which};
+use crate::rows::{Mail, Meta};
 
 /// The start of the error of postponed mail.
 pub const POSTPONED: &str = "postponed for ";
@@ -25,10 +22,6 @@ pub const AFTER_REFUSAL: &str = "the previous tick was refused: ";
 
 /// The text before the number of crashes, with which an error can end.
 pub const MARK: &str = "\nturns that have begun and not ended: ";
-
-/// The reasons of a holder that has no room. Between nodes, they mark an [`Outcome::Later`] as `Full`.
-pub(crate) const ACTOR_IS_FULL: &str = "too many requests wait for the actor";
-pub(crate) const NODE_IS_FULL: &str = "too many requests wait on the actor's node";
 
 /// The end of a value of which serde buffers a part. Every reader of JSON skips it.
 const BUFFERED: char = ' ';
@@ -41,61 +34,6 @@ const TRACE_VERSION: u8 = 1;
 /// The length of the version, both ids, the flags and the longest state.
 const TRACE_BYTES_MAX: usize = 1 + 16 + 8 + 1 + TRACE_STATE_BYTES_MAX;
 
-/// An ask or a tell between nodes. The encoding is fixed.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Request {
-    /// The key of the actor.
-    pub key: Arc<str>,
-    /// The message as JSON, with its marks.
-    pub message: Arc<str>,
-    /// True if the message is only stored.
-    pub is_tell: bool,
-    /// The caller's id, and the digest of the message.
-    pub once: Option<(Arc<str>, i64)>,
-    /// A random number, which is the same in all repetitions of one call.
-    pub token: u64,
-    /// The id of the mail that an ask must follow. It travels beside the request.
-    #[serde(skip)]
-    pub after: Option<i64>,
-}
-
-impl request::Request {
-    /// Returns the form in which the request goes to another node.
-    pub(crate) fn marked(self) -> Request {
-        let Self { key, message, is_tell, once, token, after, trace, erases, wants_position: _ } =
-            self;
-        let message = match erases {
-            Some(Scope::Actor) => "!purge".into(),
-            Some(Scope::Mail(Which::All)) => "!cancel".into(),
-            Some(Scope::Mail(Which::One(id))) => format!("!cancel {id}").into(),
-            None => trace.and_then(|it| traced(&message, &it)).unwrap_or(message),
-        };
-        Request { key, message, is_tell, once, token, after }
-    }
-}
-
-impl Request {
-    /// Returns a received request with a field for each mark, and with the `after` that has come beside it.
-    #[must_use]
-    pub fn unmarked(self, after: Option<i64>) -> request::Request {
-        let Self { key, message, is_tell, once, token, after: _ } = self;
-        let erases = scope_of(&message);
-        let trace = trace_of(&message).map(Arc::new);
-        let message = if erases.is_some() { Arc::default() } else { without_trace(message) };
-        request::Request {
-            key,
-            message,
-            is_tell,
-            once,
-            token,
-            after,
-            trace,
-            erases,
-            wants_position: false,
-        }
-    }
-}
-
 impl Meta {
     /// Returns the facts in the message and the error of a row.
     #[must_use]
@@ -105,41 +43,6 @@ impl Meta {
             is_buffered: is_marked(untraced(message)),
             is_postponed: is_postponed(error),
             crashes: split_crashes(error).1,
-        }
-    }
-}
-
-/// Writes `Full` as `Later`, which all nodes can decode.
-impl Serialize for Outcome {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Self::Answered(answer) => {
-                serializer.serialize_newtype_variant("Outcome", 0, "Answered", answer)
-            }
-            Self::Later(why) | Self::Full(why) => {
-                serializer.serialize_newtype_variant("Outcome", 1, "Later", why)
-            }
-            Self::Failed(why) => serializer.serialize_newtype_variant("Outcome", 2, "Failed", why),
-            Self::Inconclusive(why) => {
-                serializer.serialize_newtype_variant("Outcome", 4, "Inconclusive", why)
-            }
-            Self::Positioned(answer, position) => {
-                let mut fields =
-                    serializer.serialize_tuple_variant("Outcome", 5, "Positioned", 2)?;
-                fields.serialize_field(answer)?;
-                fields.serialize_field(position)?;
-                fields.end()
-            }
-        }
-    }
-}
-
-impl Outcome {
-    /// Returns the outcome that another node has meant.
-    pub(crate) fn unmarked(self) -> Self {
-        match self {
-            Self::Later(why) if why == ACTOR_IS_FULL || why == NODE_IS_FULL => Self::Full(why),
-            other => other,
         }
     }
 }
@@ -208,14 +111,6 @@ pub(crate) fn unmarked(json: &str) -> &str {
 
 pub(crate) fn marked_if<T: AsRef<str> + From<String>>(json: T, condition: bool) -> T {
     if condition { format!("{}{BUFFERED}", unmarked(json.as_ref())).into() } else { json }
-}
-
-fn scope_of(message: &str) -> Option<Scope> {
-    Some(match message.strip_prefix('!')? {
-        "purge" => Scope::Actor,
-        "cancel" => Scope::Mail(Which::All),
-        other => Scope::Mail(Which::One(other.strip_prefix("cancel ")?.parse().ok()?)),
-    })
 }
 
 fn is_postponed(error: Option<&str>) -> bool {

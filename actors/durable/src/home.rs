@@ -9,11 +9,10 @@ use tokio::time::Instant;
 use umbel_actors::System;
 use umbel_derive::DebugAsDisplay;
 
-use crate::compat::Request;
 use crate::hints::HintTopics;
 use crate::inbox::Inbox;
 use crate::options::Failover;
-use crate::request::Outcome;
+use crate::request::{Outcome, Request};
 use crate::store::{Deployment, Store};
 
 /// The place in which durable actors run: a [`System`] for one process, or the `Ownership` of a node for a
@@ -88,13 +87,11 @@ pub trait Cluster: HintTopics + 'static {
 
     /// Sends a request that may be repeated, as [`send`](Self::send) does. The wait also ends if the holder is replaced.
     ///
-    /// The error names the holder, if that may have got the request and is no longer in reach. A holder that
-    /// refuses `extensions` gets the request without them.
+    /// The error names the holder, if that may have got the request and is no longer in reach.
     fn send_repeatable(
         &self,
         kind: &'static str,
         request: Request,
-        extensions: Option<&'static str>,
         within: Duration,
     ) -> BoxFuture<'_, Result<Outcome, Holder>>;
 

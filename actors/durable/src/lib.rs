@@ -49,7 +49,7 @@
 //!   turn's stored text decodes to. A write never gets a value that a handler has had.
 //! - Umbel's stores read a key's events from one snapshot, together with the head and the floor of its shard.
 //! - Release 0.1.1 keeps some facts as marks within messages and errors. Only `compat` knows those marks, here and
-//!   in `umbel-durable-sql`. A new fact gets a column, or an extension of the request.
+//!   in `umbel-durable-sql`. A new fact gets a column.
 
 mod actors;
 mod catch_up;
@@ -128,7 +128,7 @@ pub use self::when::When;
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::compat::{AFTER_REFUSAL, MARK, POSTPONED, Request};
+    pub use crate::compat::{AFTER_REFUSAL, MARK, POSTPONED};
     pub use crate::events::{oldest_events, seen_events};
     pub use crate::hints::{Hint, HintTopics, NewEvents, Received};
     pub use crate::home::{Cluster, Holder};
@@ -140,14 +140,9 @@ pub mod __private {
         Cause, DatabaseProbe, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
     };
     pub use crate::publication::Publication;
-    pub use crate::request::{Caller, Outcome};
+    pub use crate::request::{Caller, Outcome, Request, Scope};
     pub use crate::rows::Meta;
     pub use crate::store::queues::{
         ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, Part, Queued, Queues, Share, merged,
     };
-
-    /// A request within a node, as an inbox takes it and a probe sees it.
-    pub mod local {
-        pub use crate::request::{Request, Scope};
-    }
 }

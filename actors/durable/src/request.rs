@@ -13,8 +13,8 @@ use crate::rows::{Mail, Which};
 pub(crate) const BEHIND_TELLS: &str = "the actor was busy until the deadline, and an ask follows the earlier \
                                        tells of its caller: give it more time, or ask from another task";
 
-/// An ask or a tell within a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// An ask or a tell.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     /// The key of the actor.
     pub key: Arc<str>,
@@ -29,30 +29,12 @@ pub struct Request {
     /// The id of the mail that an ask must follow.
     pub after: Option<i64>,
     /// The trace context of the caller.
+    #[serde(with = "trace")]
     pub trace: Option<Arc<TraceContext>>,
     /// The rows to delete. Such an ask has an empty message, and runs no turn.
     pub erases: Option<Scope>,
     /// True for an ask that only reads, and whose caller also takes an [`Outcome::Positioned`].
     pub wants_position: bool,
-}
-
-/// The named fields that a request from another node can have, as a JSON object. Unknown ones are ignored.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Extensions {
-    traceparent: String,
-    tracestate: String,
-    command: Option<Command>,
-    wants_position: bool,
-}
-
-/// The work that a request asks for in place of a turn. An unknown one is refused.
-#[derive(Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Command {
-    Purge,
-    CancelAll,
-    Cancel(i64),
 }
 
 /// The answer to a tell: the place of its mail among the tells to one actor. An old receipt can have `null`.
@@ -69,7 +51,7 @@ pub(crate) struct Position {
 }
 
 /// The rows of an actor that an ask deletes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Scope {
     /// Some of its mail.
@@ -88,7 +70,7 @@ pub enum Caller {
 }
 
 /// The holder's reply. Variants are only ever appended.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Outcome {
     /// The request is committed, and this is its answer as JSON.
@@ -101,41 +83,12 @@ pub enum Outcome {
     Full(String),
     /// The effects are unknown, and the request is not sent again. A holder sends this for a turn that is undone, and
     /// whose method states that class.
-    ///
-    /// Release 0.1.1 cannot decode this, and so also takes the outcome for unknown.
     Inconclusive(String),
     /// The answer as JSON, and its place among the actor's events. Only a request that wants a position gets this.
     Positioned(Arc<str>, live::Position),
 }
 
 impl Request {
-    /// Returns the request with the fields that another node has sent as extensions. An invalid trace context is dropped.
-    ///
-    /// # Errors
-    /// Returns [`DurableError::Undecodable`] for an unknown command.
-    pub fn extended(self, extensions: &str) -> Result<Self, DurableError> {
-        let Extensions { traceparent, tracestate, command, wants_position } =
-            serde_json::from_str(extensions)
-                .map_err(|why| DurableError::Undecodable(why.to_string()))?;
-        let trace = traceparent.parse::<TraceContext>().and_then(|it| it.with_state(&tracestate));
-        let erases = command.map(|it| match it {
-            Command::Purge => Scope::Actor,
-            Command::CancelAll => Scope::Mail(Which::All),
-            Command::Cancel(id) => Scope::Mail(Which::One(id)),
-        });
-        Ok(Self {
-            trace: self.trace.or(trace.ok().map(Arc::new)),
-            erases: self.erases.or(erases),
-            wants_position,
-            ..self
-        })
-    }
-
-    /// Returns the extensions that go to another node. A holder may also answer the request without them.
-    pub(crate) fn extensions(&self) -> Option<&'static str> {
-        self.wants_position.then_some(r#"{"wants_position":true}"#)
-    }
-
     /// Returns the row of a tell.
     pub(crate) fn to_mail(&self, id: i64, sent: i64) -> Mail {
         let mut mail = Mail { id, sent, ..Mail::plain(self.key.clone(), self.message.clone()) };
@@ -185,4 +138,30 @@ impl Caller {
 /// the caller learns that its request has not taken effect.
 pub(crate) fn margin(within: Duration) -> Duration {
     (within / 8).min(Duration::from_millis(250))
+}
+
+/// The binary form of a trace context.
+mod trace {
+    use std::sync::Arc;
+
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+    use umbel_actors::TraceContext;
+
+    pub(super) fn serialize<S: Serializer>(
+        trace: &Option<Arc<TraceContext>>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        let mut bytes = Vec::new();
+        if let Some(trace) = trace {
+            trace.write(&mut bytes);
+        }
+        bytes.serialize(to)
+    }
+
+    /// Drops an invalid context, as W3C requires.
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Arc<TraceContext>>, D::Error> {
+        Ok(TraceContext::read(&Vec::deserialize(from)?).ok().map(Arc::new))
+    }
 }

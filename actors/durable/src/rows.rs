@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::TraceContext;
 
@@ -155,7 +156,7 @@ pub struct Listing {
 }
 
 /// A choice among the dead letters of a kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Which {
     /// The dead letter with this [id](Mail::id).

@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use umbel_durable::__private::local::Request;
-use umbel_durable::__private::{self as probe, Step};
+use umbel_durable::__private::{self as probe, Request, Step};
 use umbel_durable::store::{Commit, Mail, Posted, State, Tables};
 
 use self::events::Events;

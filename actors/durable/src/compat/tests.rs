@@ -1,9 +1,6 @@
 //! Tests of the marks, against the texts that release 0.1.1 writes.
 
-use umbel_actors::codec::{self, Limits};
-
 use super::*;
-use crate::DurableError;
 
 const FORMAT_1: &str = include_str!("../../tests/durable/traced-1.json");
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -14,12 +11,6 @@ fn context(state: &str) -> TraceContext {
 
 fn mail(message: &str) -> Mail {
     Mail::plain("key".into(), message.into())
-}
-
-fn received(message: &str) -> request::Request {
-    let message = message.into();
-    Request { key: "key".into(), message, is_tell: false, once: None, token: 1, after: None }
-        .unmarked(None)
 }
 
 #[test]
@@ -67,43 +58,4 @@ fn the_text_of_a_handler_is_no_mark() {
     let mut tick = mail("7");
     tick.set_refusal(&failed);
     assert_eq!((failed.crashes(), tick.crashes(), tick.is_postponed()), (0, 0, false));
-}
-
-#[test]
-fn each_mark_of_a_request_has_the_meaning_of_its_extension() {
-    let stored: String = serde_json::from_str(FORMAT_1).unwrap();
-    for (marked, message, extensions) in [
-        ("[7]", "[7]", r#"{"unknown": 1}"#),
-        (&stored, "[7] ", &format!(r#"{{"traceparent": "{PARENT}", "tracestate": "a=1"}}"#)),
-        ("!purge", "", r#"{"command": "purge"}"#),
-        ("!cancel", "", r#"{"command": "cancel_all"}"#),
-        ("!cancel -7", "", r#"{"command": {"cancel": -7}}"#),
-    ] {
-        let request = received(message).extended(extensions).unwrap();
-        assert_eq!(request, received(marked));
-        assert_eq!(&*request.marked().message, marked);
-    }
-}
-
-#[test]
-fn a_full_holder_is_encoded_as_later_and_other_outcomes_as_they_are() {
-    let sent = |outcome: &Outcome| -> Outcome {
-        let mut bytes = Vec::new();
-        codec::encode(outcome, &mut bytes, usize::MAX).unwrap();
-        codec::decode(&bytes, Limits::default()).unwrap()
-    };
-    for why in [ACTOR_IS_FULL, NODE_IS_FULL] {
-        let full = Outcome::Full(why.into());
-        assert_eq!(sent(&full), Outcome::Later(why.into()));
-        assert_eq!(sent(&full).unmarked(), full);
-    }
-    for outcome in [
-        Outcome::Answered("7".into()),
-        Outcome::Later("the actor moves".into()),
-        Outcome::Failed(DurableError::Unknown("no answer".into())),
-        Outcome::Inconclusive("the bank is silent".into()),
-        Outcome::Positioned("7".into(), "1.1f.0.7fbd4a0".into()),
-    ] {
-        assert_eq!(sent(&outcome).unmarked(), outcome);
-    }
 }

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use super::actor::{Asked, Job};
 use super::shard::MOVING;
 use super::{Engine, Output};
-use crate::compat::{ACTOR_IS_FULL, NODE_IS_FULL};
 use crate::probe::Step;
 use crate::request::{BEHIND_TELLS, Caller, Outcome, Request};
 use crate::store::{shard_of, shards};
@@ -60,11 +59,13 @@ impl Engine {
         } else if load
             .is_some_and(|it| it.count >= ACTOR_REQUESTS_MAX || it.bytes >= ACTOR_BYTES_MAX)
         {
-            Some(Outcome::Full(ACTOR_IS_FULL.into()))
+            Some(Outcome::Full("too many requests wait for the actor".into()))
         } else if after.is_some() && actor.is_some_and(|it| it.deferred.len() >= DEFERRED_MAX) {
             Some(Outcome::Later(BEHIND_TELLS.into()))
         } else {
-            self.requests.is_full().then(|| Outcome::Full(NODE_IS_FULL.into()))
+            self.requests
+                .is_full()
+                .then(|| Outcome::Full("too many requests wait on the actor's node".into()))
         }
     }
 

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use umbel_actors::AskError;
 use umbel_actors::codec::{self, Limits};
-use umbel_durable::__private::{Caller, Inbox, Outcome, Request, local};
+use umbel_durable::__private::{Caller, Inbox, Outcome, Request};
 use umbel_durable::DurableError;
 use umbel_ownership::__private::{Jobs, MovingHolder};
 
@@ -25,9 +25,11 @@ impl Jobs for Turns {
 
     fn answer(&self, request: &[u8], within: Duration) -> BoxFuture<'static, Option<Vec<u8>>> {
         let (caller, outcome) = oneshot::channel();
-        match decode(request) {
+        match codec::decode(request, Limits::default()) {
             Ok(request) => self.0.submit(request, within, Caller::Local(caller)),
-            Err(why) => _ = caller.send(Outcome::Failed(why)),
+            Err(why) => {
+                _ = caller.send(Outcome::Failed(DurableError::Undecodable(why.to_string())))
+            }
         }
         Box::pin(async move {
             let outcome = timeout(within, outcome).await.ok()?.ok()?;
@@ -42,26 +44,11 @@ impl Jobs for Turns {
 pub(crate) async fn ask(
     holder: MovingHolder,
     request: &Request,
-    extensions: Option<&str>,
     within: Duration,
 ) -> Result<Outcome, AskError> {
     let mut bytes = Vec::new();
-    let encoded = match extensions {
-        Some(it) => codec::encode(&(request.after, request, it), &mut bytes, usize::MAX),
-        None => codec::encode(&(request.after, request), &mut bytes, usize::MAX),
-    };
-    encoded.map_err(|why| AskError::Unencodable(why.to_string()))?;
+    codec::encode(request, &mut bytes, usize::MAX)
+        .map_err(|why| AskError::Unencodable(why.to_string()))?;
     codec::decode(&holder.ask(bytes, within).await?, Limits::default())
         .map_err(|why| AskError::Undecodable(why.to_string()))
-}
-
-/// Decodes a request to a shard that moves. Extensions may follow it.
-fn decode(bytes: &[u8]) -> Result<local::Request, DurableError> {
-    if let Ok((after, request)) = codec::decode(bytes, Limits::default()) {
-        return Ok(Request::unmarked(request, after));
-    }
-    let (after, request, extensions): (_, Request, String) =
-        codec::decode(bytes, Limits::default())
-            .map_err(|why| DurableError::Undecodable(why.to_string()))?;
-    request.unmarked(after).extended(&extensions)
 }

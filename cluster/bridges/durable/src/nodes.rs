@@ -362,7 +362,7 @@ impl Cluster for Nodes {
             };
             let (key, left) =
                 (self.keys.of(shard_of(&request.key)), within.saturating_sub(began.elapsed()));
-            let answer = ask(&shards, key, &request, None, left).await;
+            let answer = ask(&shards, key, &request, left).await;
             self.outcome(kind, &request, answer)
         })
     }
@@ -371,7 +371,6 @@ impl Cluster for Nodes {
         &self,
         kind: &'static str,
         request: Request,
-        extensions: Option<&'static str>,
         within: Duration,
     ) -> BoxFuture<'_, Result<Outcome, Holder>> {
         Box::pin(async move {
@@ -387,7 +386,7 @@ impl Cluster for Nodes {
             let silent = current().filter(|it| !hears(&self.owned, it));
             let lost = tokio::select! {
                 biased;
-                answer = ask_extended(&shards, key, &request, extensions, left) => match answer {
+                answer = ask(&shards, key, &request, left) => match answer {
                     Err(AskError::LinkLost(node)) => {
                         let known = current().filter(|it| it.name.as_str() == node);
                         Some(Holder { node, incarnation: known.map(|it| it.incarnation.0) })
@@ -421,43 +420,21 @@ impl Cluster for Nodes {
     }
 }
 
-/// Asks with extensions, and again without them if the holder refuses them.
-async fn ask_extended(
-    shards: &Entities<Shard>,
-    key: u16,
-    request: &Request,
-    extensions: Option<&str>,
-    within: Duration,
-) -> Result<Outcome, AskError> {
-    let began = Instant::now();
-    match ask(shards, key, request, extensions, within).await {
-        // Release 0.1.1 gives the second of these while the shard moves.
-        Err(AskError::Undecodable(_) | AskError::NoSuchActor) if extensions.is_some() => {}
-        answer => return answer,
-    }
-    ask(shards, key, request, None, within.saturating_sub(began.elapsed())).await
-}
-
 /// Asks the entity of a shard, or its node while the shard moves.
 async fn ask(
     shards: &Entities<Shard>,
     key: u16,
     request: &Request,
-    extensions: Option<&str>,
     within: Duration,
 ) -> Result<Outcome, AskError> {
     let began = Instant::now();
-    let message = |reply| match (request.after, extensions) {
-        (after, Some(it)) => ToShard::Extended(after, request.clone(), it.into(), within, reply),
-        (Some(id), None) => ToShard::RequestAfter(id, request.clone(), within, reply),
-        (None, None) => ToShard::Request(request.clone(), within, reply),
-    };
+    let message = |reply| ToShard::Request(request.clone(), within, reply);
     let answer = shards.ask_ungated(within, key, message).await;
     if matches!(answer, Err(AskError::NoOwner))
         && let Some(holder) = MovingHolder::of(shards, shard_of(&request.key).into())
     {
         let left = within.saturating_sub(began.elapsed());
-        return Box::pin(jobs::ask(holder, request, extensions, left)).await;
+        return Box::pin(jobs::ask(holder, request, left)).await;
     }
     answer
 }

@@ -21,13 +21,6 @@ pub(crate) enum ToShard {
     /// A request, with the time for which its caller waits.
     Request(Request, Duration, Reply<Outcome>),
     Hint,
-    /// An ask that follows the mail of this id.
-    #[message(since = "ordered asks")]
-    RequestAfter(i64, Request, Duration, Reply<Outcome>),
-    /// Either request, with its extensions. Release 0.1.1 refuses this variant, and a shard can move to such a node
-    /// while a request waits. So only a read sends it, and follows a refusal with the plain request.
-    #[message(since = "0.1.2")]
-    Extended(Option<i64>, Request, String, Duration, Reply<Outcome>),
 }
 
 /// The keys of the entities. Each is alone in the entities' shard of the same number, so the cluster
@@ -74,22 +67,10 @@ impl AsyncEntity for Shard {
         context: &mut EntityContext<'_, Self>,
     ) -> ActorResult {
         let (inbox, _) = context.resources();
-        let submit = |request, within, reply: Reply<Outcome>| {
-            inbox.submit(request, reply.remaining().unwrap_or(within), Caller::Remote(reply));
-        };
         match message {
             ToShard::Hint => inbox.hint(self.0.shard()),
             ToShard::Request(request, within, reply) => {
-                submit(request.unmarked(None), within, reply);
-            }
-            ToShard::RequestAfter(id, request, within, reply) => {
-                submit(request.unmarked(Some(id)), within, reply);
-            }
-            ToShard::Extended(after, request, extensions, within, reply) => {
-                match request.unmarked(after).extended(&extensions) {
-                    Ok(request) => submit(request, within, reply),
-                    Err(why) => reply.send(Outcome::Failed(why)),
-                }
+                inbox.submit(request, reply.remaining().unwrap_or(within), Caller::Remote(reply));
             }
         }
         Ok(())

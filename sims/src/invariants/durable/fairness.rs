@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use umbel_durable::__private::Cause;
-use umbel_durable::__private::local::Request;
+use umbel_durable::__private::{Cause, Request};
 
 use super::{Actor, Ledger};
 use crate::network::Place;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use umbel_actors::__private::Origin;
-use umbel_durable::__private::local::Request;
+use umbel_durable::__private::Request;
 
 use super::{Actor, Cause, Ledger, Turn};
 use crate::network::Place;

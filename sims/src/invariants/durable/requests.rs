@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use umbel_durable::__private::local::Request;
+use umbel_durable::__private::Request;
 use umbel_durable::DurableError;
 use umbel_durable::store::{Commit, NewReceipt, Receipt, Sweep};
 

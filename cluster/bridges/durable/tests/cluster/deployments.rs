@@ -236,7 +236,17 @@ async fn without_a_reachable_holder_a_tell_is_returned_within_a_second() {
     let nodes = a.owned.parts().2.unwrap();
     let is_returned = async |kind| {
         let (key, message) = ("a".into(), "null".into());
-        let tell = Request { key, message, is_tell: true, once: None, token: 1, after: None };
+        let tell = Request {
+            key,
+            message,
+            is_tell: true,
+            once: None,
+            token: 1,
+            after: None,
+            trace: None,
+            erases: None,
+            wants_position: false,
+        };
         matches!(timeout(SECOND, nodes.send(kind, tell, HOUR)).await, Ok(Outcome::Later(_)))
     };
     // First the holder is dead and then expired. After that the cluster has no leader.

@@ -10,7 +10,7 @@ mod giving_way;
 mod log;
 mod nodes;
 mod outages;
-mod releases;
+mod requests;
 mod restarts;
 mod starts;
 mod stores;
