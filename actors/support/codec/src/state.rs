@@ -93,7 +93,8 @@ pub fn encode_state<T: Serialize + DeserializeOwned>(
         if is_equal(&by_position) {
             return Err(EncodeError::Unencodable(TWO_NAMES.to_owned()));
         }
-        if keeps_more(state, &by_position, copy) {
+        // If the state has changed meanwhile, the later copy is closer to it for that reason alone.
+        if keeps_more(state, &by_position, copy) && is_equal(state) {
             doubt.get_or_insert_with(|| TWO_NAMES.to_owned());
         }
     }
