@@ -1,5 +1,6 @@
 //! The passes over all actors of this node, and their pace.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -9,7 +10,6 @@ use crate::members::RATES_MAX;
 use crate::observer::Observer;
 use crate::rules;
 use crate::schema::{Actor, Data, Kind, Request};
-use crate::sorted::SortedMap;
 use crate::text::{clean, millis, short_type};
 
 /// The rest after a pass as a multiple of its duration, while an operator watches.
@@ -33,14 +33,14 @@ const CHARTS_MAX: usize = 64;
 
 /// The rates of the types that have handled messages lately, one a second.
 #[derive(Clone, Default)]
-pub(crate) struct KindRates(SortedMap<&'static str, Vec<u64>>);
+pub(crate) struct KindRates(BTreeMap<&'static str, Vec<u64>>);
 
 impl KindRates {
     pub(crate) fn sample(&mut self, pass: &Pass) {
         let kinds = &pass.census.kinds;
         for it in kinds {
             if it.handled > 0 && self.0.len() < CHARTS_MAX {
-                self.0.or_default(it.kind);
+                self.0.entry(it.kind).or_default();
             }
         }
         self.0.retain(|kind, rates| {
@@ -173,9 +173,9 @@ impl Observer {
                 return;
             }
         }
-        let (pass, mut seen) = (self.pass(None).await, SortedMap::default());
+        let (pass, mut seen) = (self.pass(None).await, BTreeSet::new());
         let troubled = pass.census.actors().filter(|it| {
-            it.waiting > 0 && (it.senders > 0 || it.busy_ms > 0) && seen.insert(it.id, ())
+            it.waiting > 0 && (it.senders > 0 || it.busy_ms > 0) && seen.insert(it.id)
         });
         let findings =
             troubled.filter_map(|actor| rules::actor(&pass.row(&self.me, actor))).collect();

@@ -1,5 +1,6 @@
 //! The answer for the whole cluster, merged from the parts of all nodes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,6 @@ use crate::history::FINE_MAX;
 use crate::observed::Peering;
 use crate::observer::Observer;
 use crate::schema::{Answer, Data, Missing, Request, SMALL_CLUSTER, Time};
-use crate::sorted::SortedMap;
 use crate::text::{clean, clean_within, count, millis, span};
 use crate::{actors, durable, members, ownership, rules};
 
@@ -33,7 +33,7 @@ pub(crate) struct Round {
     began: Instant,
     at: Time,
     overview: OnceCell<Collected>,
-    lines: Mutex<SortedMap<Vec<u8>, Line>>,
+    lines: Mutex<BTreeMap<Vec<u8>, Line>>,
 }
 
 /// Sorts rows by a rank, the highest first, and then by a name.
@@ -124,7 +124,7 @@ impl Observer {
             let shared = {
                 let mut lines = round.lines.lock();
                 (lines.len() < REQUESTS_MAX || lines.contains_key(line))
-                    .then(|| lines.or_default(line.to_vec()).clone())
+                    .then(|| lines.entry(line.to_vec()).or_default().clone())
             };
             let Some(shared) = shared else {
                 sleep_until(round.began + ROUND).await;
@@ -264,7 +264,7 @@ impl Observer {
             (self.uptime_ms() / 1000 + FINE_MAX as u64, &mut self.state.lock().cluster_rates);
         rates.retain(|second, _| now - second < FINE_MAX as u64);
         for (sum, second) in sums.into_iter().zip((0..=now).rev()) {
-            rates.or_insert(second, sum);
+            rates.entry(second).or_insert(sum);
         }
         let mut known: Vec<_> =
             (0..=now).rev().map_while(|second| rates.get(&second).copied()).collect();

@@ -1,9 +1,8 @@
 //! The latest events of a node.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::schema::{Data, Event, Request, Severity, Time};
-use crate::sorted::SortedMap;
 use crate::text::{clean, count};
 
 const EVENTS_MAX: usize = 4096;
@@ -19,11 +18,11 @@ pub(crate) struct Events {
     kept: VecDeque<Kept>,
     bytes: usize,
     /// The size of the texts of each kind.
-    shares: SortedMap<&'static str, u64>,
+    shares: BTreeMap<&'static str, u64>,
     /// The number before the first event. It is the start time, so numbers grow over restarts.
     origin: u64,
     last: u64,
-    bursts: SortedMap<&'static str, u64>,
+    bursts: BTreeMap<&'static str, u64>,
 }
 
 struct Kept {
@@ -42,10 +41,10 @@ impl Events {
             node: node.to_owned(),
             kept: VecDeque::new(),
             bytes: 0,
-            shares: SortedMap::default(),
+            shares: BTreeMap::new(),
             origin,
             last: origin,
-            bursts: SortedMap::default(),
+            bursts: BTreeMap::new(),
         }
     }
 
@@ -56,7 +55,7 @@ impl Events {
         (kind, severity): (&'static str, Severity),
         words: [&str; 3],
     ) {
-        let burst = self.bursts.or_default(kind);
+        let burst = self.bursts.entry(kind).or_default();
         *burst += 1;
         if *burst > BURST_MAX && !["member", "operator"].contains(&kind) {
             return;
@@ -67,7 +66,7 @@ impl Events {
         while self.kept.len() >= EVENTS_MAX || self.bytes > BYTES_MAX {
             self.drop_one();
         }
-        *self.shares.or_default(kind) += words.len() as u64;
+        *self.shares.entry(kind).or_default() += words.len() as u64;
         self.last += 1;
         self.kept.push_back(Kept { number: self.last, at, kind, severity, words });
     }
@@ -79,7 +78,7 @@ impl Events {
         let dropped =
             oldest.and_then(|at| self.kept.remove(at)).expect("one event is within the bounds");
         self.bytes -= dropped.words.len();
-        *self.shares.or_default(dropped.kind) -= dropped.words.len() as u64;
+        *self.shares.entry(dropped.kind).or_default() -= dropped.words.len() as u64;
     }
 
     /// Records how many events were not recorded since the last call.

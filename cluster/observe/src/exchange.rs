@@ -3,6 +3,7 @@
 //! They travel on the control lane, so a full data lane does not hide its own cause. A packet is a
 //! tag, the number of the question in eight bytes, and JSON.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,7 +16,6 @@ use umbel_protocol::NodeId;
 use crate::change::in_doubt;
 use crate::observer::Observer;
 use crate::schema::{ANSWER_BYTES_MAX, Data, Request};
-use crate::sorted::SortedMap;
 
 const QUESTION: u8 = 1;
 const PART: u8 = 2;
@@ -31,7 +31,7 @@ type Question = (NodeId, u64, Vec<u8>);
 pub(crate) struct Exchange {
     questions: mpsc::Sender<Question>,
     next: AtomicU64,
-    awaited: Mutex<SortedMap<u64, Awaited>>,
+    awaited: Mutex<BTreeMap<u64, Awaited>>,
 }
 
 struct Awaited {

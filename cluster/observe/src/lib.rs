@@ -38,7 +38,6 @@ mod sample;
 pub mod schema;
 #[cfg(unix)]
 mod socket;
-mod sorted;
 mod streak;
 pub mod text;
 mod trees;

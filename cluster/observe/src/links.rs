@@ -1,6 +1,6 @@
 //! The links of this node, with the memory of those that have ended.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -12,7 +12,6 @@ use crate::observed::Peering;
 use crate::observer::Observer;
 use crate::rules;
 use crate::schema::{Finding, Link};
-use crate::sorted::SortedMap;
 use crate::text::{clean, millis};
 
 /// Number of samples of silence that are kept for each peer.
@@ -20,7 +19,7 @@ const SILENCES_MAX: usize = 60;
 
 /// The peers that this node was linked with, for as long as the node knows them.
 #[derive(Default)]
-pub(crate) struct Contacts(SortedMap<NodeName, Contact>);
+pub(crate) struct Contacts(BTreeMap<NodeName, Contact>);
 
 #[derive(Default)]
 struct Contact {
@@ -43,26 +42,26 @@ impl Contacts {
             LinkEnd::Parted(end) if matches!(**end, LinkEnd::Untrusted(_)) => "rejected",
             _ => "closed",
         };
-        let (contact, now) = (self.0.or_default(peer.name.clone()), Instant::now());
+        let (contact, now) = (self.0.entry(peer.name.clone()).or_default(), Instant::now());
         contact.conduct.ended(now, peer.incarnation, why);
         contact.heard_at = contact.heard_at.filter(|_| state == "silent").or(Some(now));
         (contact.ended, contact.sent_bytes) = (Some((now, state)), 0);
     }
 
     pub(crate) fn sample(&mut self, peering: &Peering, elapsed: Duration) {
-        let mut known = SortedMap::default();
-        known.extend(peering.view.peers.iter().map(|peer| (&peer.name, ())));
-        self.0.retain(|name, _| known.contains_key(&name));
+        let known: BTreeSet<_> = peering.view.peers.iter().map(|peer| &peer.name).collect();
+        self.0.retain(|name, _| known.contains(name));
         for link in &peering.links {
-            let contact = self.0.or_default(link.peer.name.clone());
+            let contact = self.0.entry(link.peer.name.clone()).or_default();
             let sent = link.sent_bytes.saturating_sub(contact.sent_bytes);
             contact.bytes_per_second = sent * 1000 / millis(elapsed).max(1);
             (contact.heard_at, contact.sent_bytes) = (Some(link.heard_at), link.sent_bytes);
             contact.paused_actors = [contact.paused_actors[1], link.paused_actor];
         }
-        let (mut readings, now) = (SortedMap::default(), Instant::now());
-        readings.extend(peering.links.iter().map(|link| (&link.peer.name, link)));
-        for (name, contact) in self.0.iter_mut() {
+        let now = Instant::now();
+        let readings: BTreeMap<_, _> =
+            peering.links.iter().map(|link| (&link.peer.name, link)).collect();
+        for (name, contact) in &mut self.0 {
             contact.conduct.sample(now, readings.get(&name).copied());
             if contact.silences_ms.len() == SILENCES_MAX {
                 contact.silences_ms.pop_front();
@@ -75,7 +74,7 @@ impl Contacts {
     /// Applies the rules on links.
     pub(crate) fn findings(&self, me: &str) -> Vec<Finding> {
         let now = Instant::now();
-        let judge = |(peer, contact): &(NodeName, Contact)| {
+        let judge = |(peer, contact): (&NodeName, &Contact)| {
             rules::link(me, peer.as_str(), &contact.conduct.symptoms(now))
         };
         self.0.iter().filter_map(judge).take(rules::COUNTED_MAX).collect()
@@ -91,9 +90,9 @@ impl Observer {
     /// Returns a row for each peer that this node is, was, or should be linked with.
     pub(crate) fn links(&self, peering: &Peering) -> Vec<Link> {
         let Peering { view, now, links } = peering;
-        let (mut readings, mut members) = (SortedMap::default(), SortedMap::default());
-        readings.extend(links.iter().map(|link| (&link.peer.name, link)));
-        members.extend(view.members.iter().map(|it| (&it.member.node.name, it)));
+        let readings: BTreeMap<_, _> = links.iter().map(|link| (&link.peer.name, link)).collect();
+        let members: BTreeMap<_, _> =
+            view.members.iter().map(|it| (&it.member.node.name, it)).collect();
         let (state, mut rows) = (self.state.lock(), Vec::new());
         for peer in &view.peers {
             let member = members.get(&peer.name).filter(|member| !member.state.is_over());

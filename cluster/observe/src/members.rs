@@ -1,11 +1,12 @@
 //! The table of members, from the accounts of all nodes.
 
+use std::collections::BTreeMap;
+
 use crate::collect::sort;
 use crate::local::member;
 use crate::observed::Peering;
 use crate::rules::{Standing, Witnesses};
 use crate::schema::{Data, Heard, Member, Missing, SMALL_CLUSTER, Time};
-use crate::sorted::SortedMap;
 use crate::text::{count, some};
 
 /// Largest cluster whose matrix of links fits into an answer.
@@ -78,13 +79,13 @@ pub(crate) fn complete(data: &mut Data, missing: &[Missing], (peering, now): (&P
 }
 
 fn draw_traffic(rows: &mut [Member], data: &Data) {
-    let mut places = SortedMap::default();
-    places.extend(rows.iter().zip(0..).map(|(row, at)| (row.node.as_str(), at)));
+    let places: BTreeMap<_, _> =
+        rows.iter().enumerate().map(|(at, row)| (row.node.as_str(), at)).collect();
     let blank = |row: &Member| vec![if row.state == "down" { b'x' } else { b' ' }; rows.len()];
     let mut cells: Vec<_> = rows.iter().map(blank).collect();
     let most = data.links.iter().map(|link| link.bytes_per_second).max().unwrap_or(0).max(1);
     for link in &data.links {
-        let (Some(&from), Some(&to)): (Option<&usize>, _) =
+        let (Some(&from), Some(&to)) =
             (places.get(link.from.as_str()), places.get(link.to.as_str()))
         else {
             continue;

@@ -1,5 +1,6 @@
 //! The observer: its state, its task, and the changes that its node reports to it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
@@ -26,7 +27,6 @@ use crate::options::Observe;
 use crate::ownership::{ObservedOwnership, Tracker};
 use crate::sample::Sampler;
 use crate::schema::{Finding, Letter, Severity, Time};
-use crate::sorted::SortedMap;
 use crate::streak::{Held, Streak};
 use crate::text::millis;
 use crate::trees::Failures;
@@ -64,16 +64,16 @@ pub(crate) struct State {
     pub(crate) kind_rates: KindRates,
     pub(crate) actor_findings: Held,
     pub(crate) findings: Vec<Finding>,
-    pub(crate) unhealthy: SortedMap<EntryKey, ()>,
+    pub(crate) unhealthy: BTreeSet<EntryKey>,
     /// The rows of dead letters, by receiver, type and reason.
     pub(crate) letters: Vec<(Letter, Streak)>,
     /// The rate of all nodes, by the second of this node's uptime.
-    pub(crate) cluster_rates: SortedMap<u64, u64>,
+    pub(crate) cluster_rates: BTreeMap<u64, u64>,
     pub(crate) ownership: Option<Weak<dyn ObservedOwnership>>,
     pub(crate) tracker: Tracker,
     pub(crate) asked_at: Option<Instant>,
     pub(crate) is_asked_to_leave: bool,
-    suspects: SortedMap<NodeId, ()>,
+    suspects: BTreeSet<NodeId>,
 }
 
 /// Removes the socket when the observer's task ends or is dropped.
@@ -158,14 +158,14 @@ impl Observer {
             kind_rates: KindRates::default(),
             actor_findings: Held::default(),
             findings: Vec::new(),
-            unhealthy: SortedMap::default(),
+            unhealthy: BTreeSet::new(),
             letters: Vec::new(),
-            cluster_rates: SortedMap::default(),
+            cluster_rates: BTreeMap::new(),
             ownership: None,
             tracker: Tracker::default(),
             asked_at: None,
             is_asked_to_leave: false,
-            suspects: SortedMap::default(),
+            suspects: BTreeSet::new(),
         };
         let observer = Arc::new(Self {
             node,
@@ -213,7 +213,7 @@ impl Observer {
     /// suspect or down.
     pub fn member_changed(&self, event: &MemberEvent, accuser: Option<&NodeName>) {
         let (node, state) = (&event.member.node, &mut *self.state.lock());
-        let was_suspect = state.suspects.remove(node).is_some();
+        let was_suspect = state.suspects.remove(node);
         // This node may be the one that is cut off, so it speaks only for itself.
         let claim = accuser.map(|accuser| match accuser.as_str() == self.me {
             true => format!("{accuser} does not hear it"),
@@ -224,8 +224,8 @@ impl Observer {
             MemberState::Alive if was_suspect => (Severity::Normal, "is heard again", ""),
             MemberState::Alive => (Severity::Normal, "joined", ""),
             MemberState::Suspect => {
-                state.suspects.retain(|other, ()| other.name != node.name);
-                state.suspects.insert(node.clone(), ());
+                state.suspects.retain(|other| other.name != node.name);
+                state.suspects.insert(node.clone());
                 (Severity::Warning, "is suspect", claim.as_deref().unwrap_or_default())
             }
             MemberState::Down => (
@@ -271,7 +271,7 @@ impl Observer {
         let mut state = self.state.lock();
         state.unhealthy.remove(&event.key);
         if severity == Severity::Warning && state.unhealthy.len() < UNHEALTHY_MAX {
-            state.unhealthy.insert(event.key.clone(), ());
+            state.unhealthy.insert(event.key.clone());
         }
         state.events.push(self.now(), ("registry", severity), [event.key.name.as_str(), text, ""]);
     }

@@ -15,9 +15,10 @@ pub(crate) use self::node::{
     PAUSE_MS, STUCK_MS, actor, alone, certificate, dead_letters, failing_task, gave_up,
     is_near_limit, late, paused, refused, restarts, same_failure, topic_loses, trouble, unhealthy,
 };
+use std::collections::BTreeMap;
+
 use crate::collect::sort;
 use crate::schema::{Data, Finding, Severity};
-use crate::sorted::SortedMap;
 
 /// Number of findings that one node reports for one rule.
 pub(crate) const PER_RULE_MAX: usize = 8;
@@ -85,9 +86,9 @@ pub(crate) const NAMES: [&str; 53] = [
 /// Keeps the oldest findings of each rule, and notes in them how many others there are.
 pub(crate) fn limit(findings: &mut Vec<Finding>) {
     sort(findings, |it| ([!it.since.0, 0, 0], &it.subject));
-    let mut counts = SortedMap::<String, u64>::default();
+    let mut counts = BTreeMap::<String, u64>::new();
     findings.retain(|it| {
-        let count = counts.or_default(it.rule.clone());
+        let count = counts.entry(it.rule.clone()).or_default();
         *count += 1;
         *count <= PER_RULE_MAX as u64
     });

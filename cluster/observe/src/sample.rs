@@ -1,5 +1,6 @@
 //! The sample that a node takes of itself once a second, watched or not.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +13,6 @@ use crate::observer::Observer;
 use crate::process;
 use crate::rules::{self, COUNTED_MAX};
 use crate::schema::{Figures, Finding, Letter, Link, Severity};
-use crate::sorted::SortedMap;
 use crate::streak::{Held, Streak};
 use crate::text::{clean, count, millis, short_type};
 
@@ -37,11 +37,11 @@ pub(crate) struct Sampler {
     cpu_ms: Option<u64>,
     pause: Option<(Instant, u64)>,
     certificate_end: Option<Duration>,
-    refusals: SortedMap<&'static str, Streak>,
-    losses: SortedMap<String, Streak>,
-    modules: SortedMap<String, u64>,
+    refusals: BTreeMap<&'static str, Streak>,
+    losses: BTreeMap<String, Streak>,
+    modules: BTreeMap<String, u64>,
     held: Held,
-    rules_seen: SortedMap<String, ()>,
+    rules_seen: BTreeSet<String>,
 }
 
 impl Sampler {
@@ -54,11 +54,11 @@ impl Sampler {
             cpu_ms: None,
             pause: None,
             certificate_end: None,
-            refusals: SortedMap::default(),
-            losses: SortedMap::default(),
-            modules: SortedMap::default(),
+            refusals: BTreeMap::new(),
+            losses: BTreeMap::new(),
+            modules: BTreeMap::new(),
             held: Held::default(),
-            rules_seen: SortedMap::default(),
+            rules_seen: BTreeSet::new(),
         }
     }
 
@@ -91,7 +91,7 @@ impl Sampler {
             .state
             .lock()
             .unhealthy
-            .keys()
+            .iter()
             .take(COUNTED_MAX)
             .map(|key| clean(key.name.as_str()))
             .collect();
@@ -204,7 +204,7 @@ impl Sampler {
             }
         }
         for (name, instance) in
-            self.modules.iter().filter(|(name, it)| before.get(name) != Some(it))
+            self.modules.iter().filter(|(name, it)| before.get(*name) != Some(it))
         {
             observer.record(
                 ("module", Severity::Normal),
@@ -222,23 +222,23 @@ impl Sampler {
         let observer = self.observer.clone();
         let (me, now_ms, mut findings) = (observer.me.as_str(), observer.uptime_ms(), Vec::new());
         for reading in observer.node.refusals() {
-            let streak = self.refusals.or_default(reading.cause);
+            let streak = self.refusals.entry(reading.cause).or_default();
             streak.sample(now_ms, reading.total);
             findings.extend(streak.growth(now_ms).map(|times| rules::refused(me, &reading, times)));
         }
         findings.truncate(1);
 
-        let mut totals = SortedMap::<String, u64>::default();
+        let mut totals = BTreeMap::<String, u64>::new();
         for topic in
             observer.node.topics(TOPICS_MAX).iter().chain(&observer.system.read_topics(TOPICS_MAX))
         {
             if topic.lost > 0 {
-                *totals.or_default(clean(&topic.name)) += topic.lost;
+                *totals.entry(clean(&topic.name)).or_default() += topic.lost;
             }
         }
         self.losses.retain(|topic, _| totals.contains_key(topic));
         for (topic, lost) in totals {
-            self.losses.or_default(topic).sample(now_ms, lost);
+            self.losses.entry(topic).or_default().sample(now_ms, lost);
         }
         let losing = self
             .losses
@@ -323,9 +323,9 @@ impl Sampler {
         gauge!("umbel_actors").set(figures.actors as f64);
         gauge!("umbel_mailbox_waiting").set(figures.waiting as f64);
         counter!("umbel_restarts_total").absolute(figures.failures);
-        self.rules_seen.insert("node_paused".to_owned(), ());
-        self.rules_seen.extend(findings.iter().map(|finding| (finding.rule.clone(), ())));
-        for rule in self.rules_seen.keys() {
+        self.rules_seen.insert("node_paused".to_owned());
+        self.rules_seen.extend(findings.iter().map(|finding| finding.rule.clone()));
+        for rule in &self.rules_seen {
             gauge!("umbel_attention", "rule" => rule.clone())
                 .set(findings.iter().filter(|it| it.rule == *rule).count() as f64);
         }

@@ -1,6 +1,6 @@
 //! The supervision trees of this node, and their failures.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -12,7 +12,6 @@ use umbel_actors::{Strategy, SupervisorRef};
 use crate::observer::Observer;
 use crate::rules;
 use crate::schema::{Child, Data, Finding, Request, Severity};
-use crate::sorted::SortedMap;
 use crate::text::{clean, millis, number};
 
 /// Number of trees that are read.
@@ -40,9 +39,9 @@ pub(crate) struct Failures {
     /// The time, path and text of the latest failures.
     recent: VecDeque<(Instant, String, String)>,
     /// The supervisors that may be near their limit, from when, and how long.
-    strained: SortedMap<String, (Instant, Duration)>,
+    strained: BTreeMap<String, (Instant, Duration)>,
     /// The roots that gave up and were not started again, with the reason.
-    given_up: SortedMap<String, (ActorId, String)>,
+    given_up: BTreeMap<String, (ActorId, String)>,
 }
 
 /// A descent through trees.
@@ -229,9 +228,9 @@ impl Observer {
             let Failures { recent, strained, given_up, .. } = &mut self.state.lock().failures;
             recent.retain(|(at, ..)| at.elapsed() < MINUTE);
             strained.retain(|_, (at, period)| at.elapsed() <= *period);
-            let mut repeats = SortedMap::default();
+            let mut repeats = BTreeMap::new();
             for (at, path, text) in &*recent {
-                let (_, latest, times) = repeats.or_insert(path, (at, text, 0));
+                let (_, latest, times) = repeats.entry(path).or_insert((at, text, 0));
                 *times += u64::from(*latest == text);
             }
             let current = repeats.into_iter().filter(|(_, (at, ..))| at.elapsed() < REPEATS_FOR);

@@ -1,9 +1,10 @@
 //! The memory between two samples of an ownership: what has changed, and since when.
 
+use std::collections::BTreeMap;
+
 use super::OwnershipReading;
 use crate::rules::ownership as rules;
 use crate::schema::{Entities, Finding};
-use crate::sorted::SortedMap;
 
 /// Time for which a node may be without a lease although it has a leader. A start needs less.
 pub(super) const UNLEASED_MAX_MS: u64 = 5000;
@@ -26,9 +27,9 @@ pub(crate) struct Tracker {
     unleased_since_ms: Option<u64>,
     paused_since_ms: Option<u64>,
     /// The time since which each shard has had no holder, by its type and its number.
-    unheld_since_ms: SortedMap<(String, u16), u64>,
+    unheld_since_ms: BTreeMap<(String, u16), u64>,
     /// The lost states, the lost messages, the evictions and the drops of each type.
-    bursts: SortedMap<String, [Burst; 4]>,
+    bursts: BTreeMap<String, [Burst; 4]>,
 }
 
 /// A reading, and the events that the readings up to it have shown.
@@ -68,7 +69,8 @@ impl Tracker {
         }
         for it in &reading.entities {
             let totals = [it.lost_states, it.lost_messages, it.evicted, it.dropped];
-            for (burst, total) in self.bursts.or_default(it.name.clone()).iter_mut().zip(totals) {
+            let bursts = self.bursts.entry(it.name.clone()).or_default();
+            for (burst, total) in bursts.iter_mut().zip(totals) {
                 burst.sample(now_ms, total);
             }
         }

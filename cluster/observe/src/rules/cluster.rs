@@ -1,10 +1,10 @@
 //! The rules that compare the accounts of several nodes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::collect::sort;
 use crate::schema::{Data, Finding, Link, Missing, Time};
-use crate::sorted::SortedMap;
 use crate::text::{count, list, millis, quoted, some, span};
 
 /// Time that a node gets to complete its links, and a link to be dialled again: two samples.
@@ -31,8 +31,8 @@ pub(crate) enum Standing {
 
 impl<'a> Witnesses<'a> {
     pub(crate) fn of(data: &'a Data) -> Vec<Self> {
-        let mut by_peer = SortedMap::<&str, Vec<_>>::default();
-        data.links.iter().for_each(|link| by_peer.or_default(&link.to).push(link));
+        let mut by_peer = BTreeMap::<&str, Vec<_>>::new();
+        data.links.iter().for_each(|link| by_peer.entry(&link.to).or_default().push(link));
         let has_answered = |node| data.members.iter().any(|member| member.node == node);
         by_peer
             .into_iter()
@@ -158,7 +158,7 @@ pub(crate) fn cluster(
 
     // A broken link has two ends. Blame the one with more broken links, and report the link once.
     sort(&mut all, |it| ([it.broken().len() as u64, u64::from(!it.has_answered), 0], it.node));
-    let mut explained = SortedMap::<&str, Vec<&str>>::default();
+    let mut explained = BTreeMap::<&str, Vec<&str>>::new();
     for seen in all.iter().filter(|it| it.standing() == Standing::Heard) {
         let mut broken = seen.broken();
         broken.retain(|link| {
@@ -286,10 +286,10 @@ fn no_answer(seen: &Witnesses<'_>) -> Finding {
 }
 
 fn credit(data: &Data) -> Vec<Finding> {
-    let mut senders = SortedMap::<_, Vec<&str>>::default();
+    let mut senders = BTreeMap::<_, Vec<&str>>::new();
     for link in data.links.iter().filter(|link| link.state == "up") {
         if let Some(actor) = &link.paused_actor {
-            senders.or_default((&link.to, actor)).push(&link.from);
+            senders.entry((&link.to, actor)).or_default().push(&link.from);
         }
     }
     let finding = |((node, id), senders): ((&String, &String), Vec<&str>)| {
@@ -310,9 +310,9 @@ fn credit(data: &Data) -> Vec<Finding> {
 }
 
 fn versions(data: &Data) -> Option<Finding> {
-    let mut nodes = SortedMap::<&str, Vec<&str>>::default();
+    let mut nodes = BTreeMap::<&str, Vec<&str>>::new();
     for member in data.members.iter().filter(|member| !member.version.is_empty()) {
-        nodes.or_default(&member.version).push(&member.node);
+        nodes.entry(&member.version).or_default().push(&member.node);
     }
     let versions: Vec<_> = nodes.keys().copied().collect();
     let evidence = nodes

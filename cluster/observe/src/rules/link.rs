@@ -1,9 +1,10 @@
 //! The rules that a node applies to its links, and the merging of their findings.
 
+use std::collections::BTreeMap;
+
 use crate::collect::sort;
 use crate::conduct::{COUNTED_FOR, RESENDS_MAX, Symptoms};
 use crate::schema::Finding;
-use crate::sorted::SortedMap;
 use crate::text::{count, millis, number, some, span};
 
 /// The rules, each with the predicate of a title on several links. An earlier fault causes the later
@@ -139,14 +140,14 @@ pub(crate) fn merge(findings: &mut Vec<Finding>) {
     let rank = |it: &Finding| RULES.iter().position(|(rule, _)| it.rule == *rule);
     let mut links: Vec<_> = findings.extract_if(.., |it| rank(it).is_some()).collect();
     sort(&mut links, |it| ([!rank(it).unwrap_or(0) as u64, 0, 0], &it.subject));
-    let mut by_link = SortedMap::<String, Finding>::default();
+    let mut by_link = BTreeMap::<String, Finding>::new();
     for finding in links {
         match by_link.get_mut(&finding.subject) {
             Some(first) => first.absorb(finding),
             None => _ = by_link.insert(finding.subject.clone(), finding),
         }
     }
-    let mut links: Vec<_> = by_link.into_iter().map(|(_, finding)| finding).collect();
+    let mut links: Vec<_> = by_link.into_values().collect();
     for (rule, predicate) in RULES {
         let same: Vec<_> = links.extract_if(.., |it| it.rule == rule).collect();
         match same.len() {
@@ -158,9 +159,12 @@ pub(crate) fn merge(findings: &mut Vec<Finding>) {
 
 /// Returns one finding for several links. If they have one end in common, it is the subject.
 fn share(mut same: Vec<Finding>, predicate: &str) -> Option<Finding> {
-    let mut ends = SortedMap::<String, usize>::default();
-    same.iter().flat_map(|it| &it.nodes).for_each(|node| *ends.or_default(node.clone()) += 1);
-    let common = ends.iter().find(|(_, links)| *links == same.len()).map(|(node, _)| node.as_str());
+    let mut ends = BTreeMap::<String, usize>::new();
+    for node in same.iter().flat_map(|it| &it.nodes) {
+        *ends.entry(node.clone()).or_default() += 1;
+    }
+    let common =
+        ends.iter().find(|(_, links)| **links == same.len()).map(|(node, _)| node.as_str());
     let nodes: Vec<_> = ends.keys().map(String::as_str).collect();
     let (links, subject) =
         (count(same.len() as u64, "link"), common.unwrap_or(&same.first()?.rule).to_owned());
