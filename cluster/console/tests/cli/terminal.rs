@@ -110,5 +110,7 @@ fn top_shows_awkward_names_as_text_and_restores_the_terminal_after_ctrl_c() {
     terminal.press("2", &["uploads on b", MARKUP]);
     terminal.press("/invoices\r", &["What to do"]);
     let shown = terminal.press("\x03", &["status 130", " icanon"]);
+    // Lines wrap again, the cursor is visible, and the first screen is back.
+    assert!(shown.contains("\x1b[?7h\x1b[?25h\x1b[?1049l"), "{shown}");
     assert!(!shown.contains("\x1b[2J") && !shown.contains("\x1b[31m"));
 }

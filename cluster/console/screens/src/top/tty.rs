@@ -1,12 +1,18 @@
 //! The terminal in raw mode, on its alternate screen.
+//!
+//! This module reads the keys itself. If the terminal is closed, the reader of crossterm 0.29 never
+//! returns, and keeps a core busy. It also reports two quick presses of Escape as one.
 
 use std::io::{self, Read, Write};
 
+use crossterm::cursor::{Hide, MoveTo, Show};
+use crossterm::style::Print;
+use crossterm::terminal::ClearType::UntilNewLine;
+use crossterm::terminal::{
+    self, Clear, DisableLineWrap, EnableLineWrap, EnterAlternateScreen, LeaveAlternateScreen,
+};
+use crossterm::{execute, queue};
 use tokio::sync::mpsc;
-
-/// Switches to the alternate screen, hides the cursor and turns off line wrapping.
-const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
-const LEAVE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Key {
@@ -17,8 +23,6 @@ pub(super) enum Key {
 }
 
 pub(super) struct Tty {
-    #[cfg(unix)]
-    before: rustix::termios::Termios,
     keys: mpsc::Receiver<Key>,
     drawn: Vec<String>,
     size: (usize, usize),
@@ -26,14 +30,7 @@ pub(super) struct Tty {
 
 impl Tty {
     pub(super) fn open() -> io::Result<Self> {
-        #[cfg(unix)]
-        let before = {
-            let before = rustix::termios::tcgetattr(io::stdin())?;
-            let mut raw = before.clone();
-            raw.make_raw();
-            rustix::termios::tcsetattr(io::stdin(), rustix::termios::OptionalActions::Now, &raw)?;
-            before
-        };
+        terminal::enable_raw_mode()?;
         let (sender, keys) = mpsc::channel(64);
         std::thread::spawn(move || {
             let mut bytes = [0; 1024];
@@ -46,14 +43,8 @@ impl Tty {
                 }
             }
         });
-        let tty = Self {
-            #[cfg(unix)]
-            before,
-            keys,
-            drawn: Vec::new(),
-            size: (0, 0),
-        };
-        write(ENTER)?;
+        let tty = Self { keys, drawn: Vec::new(), size: (0, 0) };
+        execute!(io::stdout(), EnterAlternateScreen, Hide, DisableLineWrap)?;
         Ok(tty)
     }
 
@@ -73,30 +64,24 @@ impl Tty {
         if std::mem::replace(&mut self.size, Self::size()) != self.size {
             self.drawn.clear();
         }
-        let changed =
-            frame.iter().enumerate().filter(|(at, line)| self.drawn.get(*at) != Some(line));
-        let text: String =
-            changed.map(|(at, line)| format!("\x1b[{};1H {line}\x1b[K", at + 1)).collect();
+        // One write for the whole frame, so that the screen does not flicker.
+        let mut output = Vec::new();
+        for (row, line) in (0..=u16::MAX).zip(frame) {
+            if self.drawn.get(usize::from(row)) != Some(line) {
+                queue!(output, MoveTo(0, row), Print(' '), Print(line), Clear(UntilNewLine))?;
+            }
+        }
         self.drawn = frame.to_vec();
-        write(&text)
+        io::stdout().write_all(&output)?;
+        io::stdout().flush()
     }
 }
 
 impl Drop for Tty {
     fn drop(&mut self) {
-        let _ = write(LEAVE);
-        #[cfg(unix)]
-        let _ = rustix::termios::tcsetattr(
-            io::stdin(),
-            rustix::termios::OptionalActions::Now,
-            &self.before,
-        );
+        let _ = execute!(io::stdout(), EnableLineWrap, Show, LeaveAlternateScreen);
+        let _ = terminal::disable_raw_mode();
     }
-}
-
-fn write(text: &str) -> io::Result<()> {
-    io::stdout().write_all(text.as_bytes())?;
-    io::stdout().flush()
 }
 
 fn decode(input: &str) -> Vec<Key> {
