@@ -1,4 +1,9 @@
 //! Configuration by the standard environment variables of OpenTelemetry.
+//!
+//! OpenTelemetry's crates can read most of these variables too. But there the code overrides the
+//! environment, an invalid number is ignored silently, attributes are not percent-decoded, and an
+//! error repeats the endpoint with its password. So those crates read only the headers and the
+//! limits of a span.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! Log lines as JSON objects.
+//!
+//! The JSON format of tracing-subscriber has other keys and no place for the node. It also records
+//! values directly, so they could not be [cleaned](clean).
 
 use std::fmt;
 
