@@ -27,9 +27,9 @@ pub(crate) use control::{
 };
 pub(crate) use data::{DataLane, LaneBounds, Obstacle};
 pub(crate) use driver::LaneEnd;
-pub(crate) use frame::{
-    FRAME_BYTES_MAX, FrameError, Place, Tally, next_field, read_frames, skip_field,
-};
+#[cfg(feature = "fuzzing")]
+pub(crate) use frame::read_frames;
+pub(crate) use frame::{FRAME_BYTES_MAX, FrameError, Place, Tally, next_field, skip_field};
 pub(crate) use host::{LaneHost, Publication};
 pub(crate) use send_pauses::Target;
 

@@ -87,6 +87,7 @@ mod extension;
 mod fences;
 #[cfg(test)]
 mod frozen;
+#[cfg(feature = "fuzzing")]
 mod fuzzing;
 mod greeting;
 mod lane;
@@ -139,8 +140,6 @@ pub use certs::{
     Authority, CertificateView, CertsError, Credentials, IssueOptions, IssuedCertificate, Ledger,
     ListDates, Overwrite, RevocationListView, Validity, state_directory,
 };
-#[doc(hidden)]
-pub use transport::conformance;
 pub use transport::{
     AddressError, ByteStream, CertificateFault, Connection, DialOptions, Incoming, Listener,
     MemoryNetwork, MemoryTransport, Proof, TcpTransport, Transport, TransportError,
@@ -158,6 +157,7 @@ pub mod __private {
     pub use crate::simulation::Simulation;
     pub use crate::topics::Tap;
 
+    #[cfg(feature = "fuzzing")]
     pub mod fuzzing {
         pub use crate::fuzzing::*;
     }

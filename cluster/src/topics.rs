@@ -31,6 +31,7 @@ use umbel_protocol::{ReplicaError, TextError};
 #[cfg(test)]
 pub(crate) use self::announcer::Subscribed;
 pub(crate) use self::announcer::{Announcement, is_heartbeat};
+#[cfg(feature = "fuzzing")]
 pub(crate) use self::audience::Audience;
 use self::audience::Counts;
 pub(crate) use self::backlogs::Backlogs;

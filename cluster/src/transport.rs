@@ -10,8 +10,6 @@ use umbel_protocol::Identity;
 use crate::certs::{CertsError, Credentials};
 use crate::simulation::Simulation;
 
-#[doc(hidden)]
-pub mod conformance;
 mod error;
 mod memory;
 mod meter;
@@ -36,8 +34,8 @@ pub use umbel_protocol::{Endpoint, EndpointError};
 /// The network layer of a node: dials other nodes, accepts connections, and authenticates peers.
 ///
 /// Implementations are [`TcpTransport`] (TCP with mutual TLS), [`MemoryTransport`] (within one
-/// process), and those of simulations. Every implementation must pass the test suite in
-/// `transport::conformance`.
+/// process), and those of simulations. They all pass the test suite in
+/// `sims/testkit/src/transport.rs` of Umbel's repository.
 ///
 /// If the owner of a connection shuts it down, the peer reads the end of the stream. If the owner
 /// drops the connection without shutting it down, the peer gets an error. Data that was already

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use proptest::prelude::*;
 use tempfile::TempDir;
-use umbel_actors::storage::{
-    DirStorage, OpenMode, Storage, StorageError, StoragePath, conformance,
-};
+use umbel_actors::storage::{DirStorage, OpenMode, Storage, StorageError, StoragePath};
+use umbel_testkit::storage as conformance;
 
 async fn open(directory: &Path) -> Arc<dyn Storage> {
     Arc::new(DirStorage::open(directory).await.unwrap())

@@ -308,6 +308,7 @@ impl DataLane {
     }
 
     /// Handles a grant as if the peer had granted this many bytes in total.
+    #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) fn grant(&self, bytes: u64) {
         self.outbox.grant(bytes);
     }

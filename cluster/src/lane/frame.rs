@@ -204,6 +204,7 @@ impl<'a> Frame<'a> {
 }
 
 /// Parses consecutive frames and returns their number. Used by the `fuzzing` entry points.
+#[cfg(feature = "fuzzing")]
 pub(crate) fn read_frames(mut bytes: &[u8], bytes_max: usize) -> Result<usize, FrameError> {
     let mut read = 0;
     while let Some(length) = first_length(bytes, bytes_max)? {

@@ -5,9 +5,9 @@ use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use umbel_cluster::conformance::{self, Subject};
 use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, TcpTransport, Transport};
 use umbel_protocol::Identity;
+use umbel_testkit::transport::{self as conformance, Subject};
 
 mod company;
 mod expiry;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::time::interval;
-use umbel_cluster::conformance::{self, Subject};
 use umbel_cluster::{Connection, Listener, Transport, TransportError};
 use umbel_protocol::Identity;
+use umbel_testkit::transport::{self as conformance, Subject};
 
 use super::{Network, Place, SimTransport};
 use crate::plan::Plan;

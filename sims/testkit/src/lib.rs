@@ -33,8 +33,12 @@ mod scope;
 pub mod services;
 #[cfg(all(feature = "site", target_os = "linux"))]
 pub mod site;
+#[cfg(feature = "storage")]
+pub mod storage;
 #[cfg(feature = "supervision")]
 pub mod supervision;
+#[cfg(feature = "transport")]
+pub mod transport;
 
 pub use polling::{cancel_after, holds_within, until};
 pub use process::{ran_in_own_process, this_test};

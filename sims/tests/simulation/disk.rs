@@ -8,10 +8,9 @@ use futures_util::FutureExt;
 use proptest::prelude::*;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use umbel_actors::storage::{
-    OpenMode, Storage, StorageError, StorageFile, StoragePath, conformance,
-};
+use umbel_actors::storage::{OpenMode, Storage, StorageError, StorageFile, StoragePath};
 use umbel_sims::{Disk, FailedSync, Losses};
+use umbel_testkit::storage as conformance;
 
 fn path(text: &str) -> StoragePath {
     text.parse().unwrap()

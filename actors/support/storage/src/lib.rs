@@ -2,8 +2,7 @@
 //! writes.
 //!
 //! Code that needs storage takes an `Arc<dyn Storage>`. [`DirStorage`] uses a directory of the
-//! operating system. `umbel-sims` has a simulated disk that injects failures. Both pass the test
-//! suite in `storage::conformance`.
+//! operating system. `umbel-sims` has a simulated disk that injects failures.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -53,8 +52,6 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-#[doc(hidden)]
-pub mod conformance;
 mod dir;
 mod error;
 mod journal;

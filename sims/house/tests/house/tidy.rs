@@ -17,9 +17,6 @@ const LONGER: &[(&str, &str)] = &[
 /// Words that open a clause without a subject.
 const NO_SUBJECTS: &[&str] = &["What", "Who", "Whoever", "Whom", "Whose", "Where", "Those", "That"];
 
-/// Files of the library that are test support.
-const TEST_SUPPORT: &[&str] = &["cluster/src/transport/conformance.rs"];
-
 /// A source file, divided into tests and other code.
 struct Source<'a> {
     place: &'a str,
@@ -34,8 +31,7 @@ impl<'a> Source<'a> {
         let folders = ["/tests/", "/benches/", "examples/", "testkit/"];
         let is_test = folders.iter().any(|folder| place.contains(folder))
             || test_files.contains(place)
-            || place.ends_with("tests.rs")
-            || TEST_SUPPORT.contains(&place);
+            || place.ends_with("tests.rs");
         let module = lines.windows(2).position(|pair| {
             pair[0].trim() == "#[cfg(test)]"
                 && pair[1].starts_with("mod ")

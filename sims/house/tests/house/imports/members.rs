@@ -499,7 +499,7 @@ pub(super) const TABLE: &[Member] = &[
     Member {
         name: "umbel-simulated-apps",
         folder: "sims/apps",
-        ours: &["umbel", "umbel-sims", FEATURES],
+        ours: &["umbel", "umbel-cluster", "umbel-sims", FEATURES],
         ours_in_tests: &[],
         others: None,
     },

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use umbel_actors::storage::{OpenMode, Storage, StorageError, StorageFile, StoragePath};
+
 use super::path;
-use crate::{OpenMode, Storage, StorageError, StoragePath};
 
 /// The names that scripts use. There are only a few, so that operations affect each other.
 const NAMES: [&str; 6] = ["a", "b", "c", "d/a", "d/b", "e/a"];
@@ -110,7 +111,7 @@ async fn open(
     storage: &dyn Storage,
     model: &mut Model,
     name: &str,
-) -> Result<Option<Arc<dyn crate::StorageFile>>, StorageError> {
+) -> Result<Option<Arc<dyn StorageFile>>, StorageError> {
     let opened = storage.open(&path(name), OpenMode::Create).await;
     if !model.has_parent(name) {
         agree(opened.map(drop), false)?;

@@ -11,9 +11,9 @@ use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join_all};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
-use umbel_protocol::Identity;
-
-use super::{CertificateFault, Connection, Incoming, Listener, Transport, TransportError};
+use umbel_cluster::{
+    CertificateFault, Connection, Identity, Incoming, Listener, Transport, TransportError,
+};
 
 /// The maximum time for one check. A check that hangs has failed.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);

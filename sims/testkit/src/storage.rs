@@ -10,8 +10,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join};
 use tokio::time::timeout;
-
-use super::{Entry, Mismatch, OpenMode, Storage, StorageError, StorageFile, StoragePath};
+use umbel_actors::storage::{
+    Entry, Mismatch, OpenMode, Storage, StorageError, StorageFile, StoragePath,
+};
 
 mod script;
 
