@@ -12,7 +12,7 @@ verify:
 	$(CARGO) fmt --all --check
 	$(CARGO) test -p umbel-house
 	$(CARGO) clippy --workspace --all-targets --all-features -- -D warnings
-	$(CARGO) clippy -p umbel-sims --no-default-features --all-targets -- -D warnings
+	$(CARGO) clippy -p umbel-sims --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --all-features --no-deps
 
 fix:
@@ -36,10 +36,10 @@ picture:
 	NODE_PATH=$(TARGET)/picture-tools/node_modules node cluster/console/tests/picture.cjs $(TARGET)/debug/umbel docs/demo.png
 
 sim:
-	$(CARGO) run -p umbel-sims --bin umbel-sim -- run --seeds 500
+	$(CARGO) run -p umbel-trials -- run --seeds 500
 
 chaos:
-	$(CARGO) run -p umbel-sims --bin umbel-sim -- chaos --minutes 10
+	$(CARGO) run -p umbel-trials -- chaos --minutes 10
 
 # Without TRIALS, all run.
 moves:

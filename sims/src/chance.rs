@@ -5,22 +5,24 @@ use std::time::Duration;
 /// SplitMix64 (Steele, Lea and Flood, *Fast Splittable Pseudorandom Number Generators*, 2014). It
 /// is short and never changes between builds, so a seed that failed once can always be run again.
 #[derive(Clone, Debug)]
-pub(crate) struct Chance(u64);
+pub struct Chance(u64);
 
 impl Chance {
-    pub(crate) fn new(seed: u64) -> Self {
+    /// Creates the generator of a seed.
+    pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
     /// Returns a generator for one purpose in a run of `seed`. It is named by numbers, and its
     /// output does not depend on other draws. So a run with one fault less is otherwise the same
     /// run, which makes a reduction possible.
-    pub(crate) fn of(seed: u64, name: &[u64]) -> Self {
+    pub fn of(seed: u64, name: &[u64]) -> Self {
         let mix = |seed: u64, part: &u64| Self(seed ^ part.wrapping_add(1)).next();
         Self(name.iter().fold(seed, mix))
     }
 
-    pub(crate) fn next(&mut self) -> u64 {
+    /// Returns the next 64 bits.
+    pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -30,22 +32,23 @@ impl Chance {
 
     /// Returns a number below `bound`. The bound is small, so the bias of the remainder does not
     /// matter.
-    pub(crate) fn below(&mut self, bound: usize) -> usize {
+    pub fn below(&mut self, bound: usize) -> usize {
         (self.next() % bound.max(1) as u64) as usize
     }
 
     /// Returns a number from 1 to `most`, or 0 if that is 0. Each number of binary digits is equally likely.
-    pub(crate) fn logarithmic(&mut self, most: u64) -> u64 {
+    pub fn logarithmic(&mut self, most: u64) -> u64 {
         let least = 1 << self.below(most.max(1).ilog2() as usize + 1);
         (least + self.next() % least).min(most)
     }
 
-    pub(crate) fn one_in(&mut self, bound: usize) -> bool {
+    /// Returns true in one of `bound` cases.
+    pub fn one_in(&mut self, bound: usize) -> bool {
         self.below(bound) == 0
     }
 
     /// Returns a duration from `least` to `most`, in microseconds.
-    pub(crate) fn between(&mut self, least: Duration, most: Duration) -> Duration {
+    pub fn between(&mut self, least: Duration, most: Duration) -> Duration {
         let span = most.saturating_sub(least).as_micros() as usize;
         least + Duration::from_micros(self.below(span + 1) as u64)
     }

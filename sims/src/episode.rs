@@ -18,7 +18,7 @@ const SHORT_CUT_MS: u64 = 2_000;
 /// The effects of a fault outlast it: timers have grown, and verdicts are in transit. So a machine
 /// or a path counts as affected until the whole cluster has been healthy for `silence_max`.
 #[derive(Debug, Default)]
-pub(crate) struct Episode {
+pub struct Episode {
     /// The number of machines, including those of clients.
     machines: usize,
     /// True if the cluster was whole before the first fault.
@@ -125,12 +125,12 @@ impl Episode {
     }
 
     /// Returns whether the only fault is a cut that the settings of the nodes must survive.
-    pub(crate) fn is_short_cut(&self) -> bool {
+    pub fn is_short_cut(&self) -> bool {
         self.began_whole && self.faults == 1 && self.began_short && !self.is_tuned
     }
 
     /// Returns whether no fault has affected two machines or the path between them.
-    pub(crate) fn reach(&self, a: usize, b: usize) -> bool {
+    pub fn reach(&self, a: usize, b: usize) -> bool {
         let is_affected = [a, b].iter().any(|machine| self.affected.contains(machine));
         self.began_whole && !is_affected && !self.paths.contains(&(a.min(b), a.max(b)))
     }
@@ -139,7 +139,7 @@ impl Episode {
     ///
     /// It must reach a majority, because the smaller side of a partition yields. With a faulty path
     /// of its own and any second fault, the node may be on the smaller side for a moment.
-    pub(crate) fn spares(&self, machine: usize) -> bool {
+    pub fn spares(&self, machine: usize) -> bool {
         let reached = (0..self.machines).filter(|other| self.reach(machine, *other)).count();
         let has_faulty_path = self.paths.iter().any(|(a, b)| [*a, *b].contains(&machine));
         let is_only_fault = self.paths.len() == 1 && self.affected.is_empty();

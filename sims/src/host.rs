@@ -1,5 +1,7 @@
 //! A program's access to its simulated machine.
 
+mod trials;
+
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -14,12 +16,11 @@ use umbel_cluster::__private::Simulation;
 use umbel_cluster::{Node, NodeBuilder, NodeConfig};
 use umbel_protocol::{Identity, NodeName};
 
+pub use self::trials::TrialHost;
 use crate::disk::SimStorage;
 use crate::fleet::{LEASES_KEPT, LEAVES_CLEAN};
 use crate::machine::MachineClock;
-use crate::mutant::Mutant;
 use crate::network::{Place, Port, SimTransport};
-use crate::record::Record;
 use crate::shared::Shared;
 use crate::store::SimStore;
 
@@ -97,24 +98,6 @@ impl Host {
             .join(seeds.into_iter().filter(|seed| *seed != self.place.machine).map(address))
     }
 
-    /// Returns a builder for a second node on this machine, under the name of another machine's node. It does not listen.
-    #[cfg(feature = "command")]
-    pub(crate) fn twin_of(&self, machine: usize) -> NodeBuilder {
-        let name = format!("n{machine}");
-        let identity = Identity::new(
-            "sim".parse().expect("letters are a name"),
-            name.parse().expect("it is a name"),
-        );
-        let system = System::builder(name.as_str()).clock(self.clock.clone()).seed(!self.seed());
-        let seeds = self.shared.fleet().seeds();
-        Node::builder()
-            .transport(
-                SimTransport::new(self.shared.clone(), self.place, identity).on(self.clone()),
-            )
-            .system(system.start())
-            .join(seeds.into_iter().filter(|seed| *seed != machine).map(address))
-    }
-
     /// Returns a random number of the world, which differs between incarnations of the process.
     #[must_use]
     pub fn seed(&self) -> u64 {
@@ -182,11 +165,6 @@ impl Host {
         self.shared.oracle()
     }
 
-    /// Records an event on this machine, for invariants and for the trace.
-    pub fn record(&self, record: Record) {
-        self.shared.record(self.place, record);
-    }
-
     /// Adds a line to the trace. A failed run prints the last ones.
     pub fn note(&self, what: impl fmt::Display) {
         self.shared.network().note(format_args!("m{} {what}", self.place.machine));
@@ -198,13 +176,6 @@ impl Host {
         self.shared.now()
     }
 
-    /// Returns whether a fault has occurred that is neither an operation nor a slow disk.
-    #[cfg(feature = "command")]
-    pub(crate) fn is_disturbed(&self) -> bool {
-        let fleet = self.shared.fleet();
-        fleet.is_disturbed || fleet.was_busy
-    }
-
     pub(crate) fn shared(&self) -> &Shared {
         &self.shared
     }
@@ -212,11 +183,6 @@ impl Host {
     /// Opens a port for all machines, without a socket.
     pub(crate) fn listen(&self, port: u16) -> Port {
         Port::open(self.shared.clone(), self.place, format!("{}:{port}", ip_of(self.number())))
-    }
-
-    /// Returns the bug that is planted in this world.
-    pub(crate) fn mutant(&self) -> Option<Mutant> {
-        self.shared.mutant()
     }
 
     /// Returns whether the faults have ended.
@@ -277,7 +243,8 @@ impl Buggify for Points {
     }
 }
 
-pub(crate) fn address(machine: usize) -> String {
+/// Returns the address at which a machine's node listens.
+pub fn address(machine: usize) -> String {
     format!("{}:7400", ip_of(machine))
 }
 

@@ -2,25 +2,15 @@
 //! snapshots.
 
 mod agreement;
-mod asks_end;
 mod bounds;
 mod down_is_final;
 mod durable;
-mod executed_as_told;
-mod executed_once;
 mod feeds;
-mod intensity;
 mod life_cycle;
 mod links_carry;
 mod lives_grow;
 mod living_entries;
 mod members_stay;
-mod no_leftovers;
-mod no_orphans;
-mod old_serves;
-mod once_in_order;
-mod silence;
-mod sure_calls;
 mod tasks_end;
 
 use std::fmt;
@@ -29,28 +19,18 @@ use std::time::Duration;
 
 use umbel_actors::supervision::__private::contained;
 
-pub(crate) use self::agreement::disagreement;
-use self::asks_end::AsksEnd;
+pub use self::agreement::disagreement;
 use self::bounds::Bounds;
-pub(crate) use self::bounds::Limits;
+pub use self::bounds::Limits;
 use self::down_is_final::DownIsFinal;
 pub(crate) use self::durable::{Content, Ledger};
-use self::executed_as_told::ExecutedAsTold;
-use self::executed_once::ExecutedOnce;
 pub(crate) use self::feeds::{FEEDS_CATCH_UP, FEEDS_EXACT, Feeds, Timeline};
-use self::intensity::Intensity;
 use self::life_cycle::LifeCycle;
 pub(crate) use self::life_cycle::{Audits, WAITS_END};
 use self::links_carry::LinksCarry;
 use self::lives_grow::LivesGrow;
 use self::living_entries::LivingEntries;
 use self::members_stay::MembersStay;
-use self::no_leftovers::NoLeftovers;
-use self::no_orphans::NoOrphans;
-use self::old_serves::OldServes;
-use self::once_in_order::OnceInOrder;
-use self::silence::Silence;
-use self::sure_calls::SureCalls;
 use self::tasks_end::TasksEnd;
 use crate::assertions::with_panics;
 use crate::outcome::Violation;
@@ -58,20 +38,23 @@ use crate::record::Recorded;
 use crate::snapshot::Snapshot;
 
 /// Collects the violations that invariants report.
-pub(crate) struct Findings<'a> {
-    pub(crate) now: Duration,
-    pub(crate) found: &'a mut Vec<Violation>,
+pub struct Findings<'a> {
+    /// The time of what is reported.
+    pub now: Duration,
+    /// The violations so far.
+    pub found: &'a mut Vec<Violation>,
 }
 
 impl Findings<'_> {
-    pub(crate) fn report(&mut self, invariant: &str, what: String) {
+    /// Reports a violation.
+    pub fn report(&mut self, invariant: &str, what: String) {
         let at_seconds = self.now.as_secs_f64();
         self.found.push(Violation { invariant: invariant.to_owned(), at_seconds, what });
     }
 }
 
 /// An invariant.
-pub(crate) trait Invariant {
+pub trait Invariant {
     /// Receives an event.
     fn happened(&mut self, _: &Recorded, _: &mut Findings<'_>) {}
 
@@ -90,26 +73,21 @@ pub(crate) trait Invariant {
 pub(crate) struct Invariants(Vec<Box<dyn Invariant>>);
 
 impl Invariants {
-    pub(crate) fn new(checks: &[Check], limits: Limits) -> Self {
+    pub(crate) fn new(own: Vec<Box<dyn Invariant>>, limits: Limits) -> Self {
         let mut all: Vec<Box<dyn Invariant>> = vec![
             Box::new(LivesGrow::default()),
             Box::new(DownIsFinal::default()),
-            Box::new(OnceInOrder::default()),
-            Box::new(AsksEnd::default()),
-            Box::new(Silence::default()),
-            Box::new(Intensity::default()),
-            Box::new(NoOrphans::default()),
             Box::new(LivingEntries::default()),
             Box::new(LifeCycle),
-            Box::new(ExecutedAsTold::default()),
-            Box::new(ExecutedOnce::default()),
-            Box::new(OldServes::default()),
-            Box::new(NoLeftovers::default()),
-            Box::new(SureCalls::default()),
             Box::new(Bounds(limits)),
         ];
-        all.extend(checks.iter().cloned().map(|check| Box::new(check) as Box<dyn Invariant>));
+        all.extend(own);
         Self(all)
+    }
+
+    /// Adds the checks of the user.
+    pub(crate) fn check(&mut self, checks: &[Check]) {
+        self.0.extend(checks.iter().cloned().map(|check| Box::new(check) as Box<dyn Invariant>));
     }
 
     /// Adds the invariants that know the faults of a simulated world. They come first, because the
@@ -224,7 +202,7 @@ pub(crate) mod tests {
     };
 
     use super::*;
-    use crate::record::{Conclusion, Record, Step};
+    use crate::record::Record;
     use crate::standing::Standing;
 
     pub(super) fn life(name: &str, number: u64) -> NodeId {
@@ -255,19 +233,6 @@ pub(crate) mod tests {
         let entry = Entry::new("schema".try_into().expect("a short text is one"));
         let (name, node) = ("text".try_into().expect("a short text is one"), life(name, number));
         RegisteredView { name, node, actor: 1, entry }
-    }
-
-    pub(super) fn called(call: &str, request: &str, executions_max: u32) -> Record {
-        let (call, request, deadline) = (call.into(), request.into(), Duration::from_secs(1));
-        Record::Called { call, request, deadline, executions_max, is_sure: false }
-    }
-
-    pub(super) fn returned(call: &str, outcome: Conclusion, executed: Option<bool>) -> Record {
-        Record::Returned { call: call.into(), outcome, executed }
-    }
-
-    pub(super) fn executed(request: &str, life: &str, step: Step) -> Record {
-        Record::Executed { request: request.into(), life: life.into(), step }
     }
 
     /// Returns the records as if the first process on the first machine had made them at the start.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use umbel_protocol::NodeId;
 
-use crate::invariants::{Check, Findings, Invariants, Limits};
+use crate::invariants::{Check, Findings, Invariant, Invariants, Limits};
 use crate::outcome::Violation;
 use crate::record::{Record, Recorded};
 use crate::shared::Shared;
@@ -13,7 +13,7 @@ use crate::snapshot::Snapshot;
 use crate::standing::Standing;
 
 /// Passes events and snapshots to the invariants, and collects the violations that they report.
-pub(crate) struct Judge {
+pub struct Judge {
     invariants: Invariants,
     slack: Duration,
     /// The time at which each incarnation ended. Entries are never removed, so the map grows while
@@ -23,10 +23,10 @@ pub(crate) struct Judge {
 }
 
 impl Judge {
-    /// Creates a judge with all invariants, the given limits, and the user's own checks.
-    pub(crate) fn new(checks: &[Check], limits: Limits) -> Self {
+    /// Creates a judge with the invariants of every node, those of the programs, and the given limits.
+    pub fn new(own: Vec<Box<dyn Invariant>>, limits: Limits) -> Self {
         Self {
-            invariants: Invariants::new(checks, limits),
+            invariants: Invariants::new(own, limits),
             slack: Duration::ZERO,
             deaths: BTreeMap::new(),
             violations: Vec::new(),
@@ -35,9 +35,14 @@ impl Judge {
 
     /// Extends every time limit by `slack`, because a real machine does other work as well.
     /// Snapshots are judged as if they had been taken that much earlier.
-    #[cfg(all(unix, feature = "command"))]
-    pub(crate) fn slack(mut self, slack: Duration) -> Self {
+    pub fn slack(mut self, slack: Duration) -> Self {
         self.slack = slack;
+        self
+    }
+
+    /// Adds the checks of the user.
+    pub(crate) fn checking(mut self, checks: &[Check]) -> Self {
+        self.invariants.check(checks);
         self
     }
 
@@ -47,7 +52,7 @@ impl Judge {
     }
 
     /// Adds `tasks-end`, which cannot tell the tasks of a user from Umbel's.
-    pub(crate) fn checking_tasks(mut self) -> Self {
+    pub fn checking_tasks(mut self) -> Self {
         self.invariants.check_tasks();
         self
     }
@@ -59,7 +64,7 @@ impl Judge {
     }
 
     /// Passes new records to the invariants, in order.
-    pub(crate) fn hear(&mut self, now: Duration, records: &[Recorded]) {
+    pub fn hear(&mut self, now: Duration, records: &[Recorded]) {
         let mut findings = Findings { now, found: &mut self.violations };
         for recorded in records {
             if let Record::Left { node, .. } = &recorded.record {
@@ -70,18 +75,28 @@ impl Judge {
     }
 
     /// Records that an incarnation of a node has ended.
-    pub(crate) fn died(&mut self, node: NodeId, at: Duration) {
+    pub fn died(&mut self, node: NodeId, at: Duration) {
         self.deaths.insert(node, at);
     }
 
-    /// Passes a snapshot to the invariants.
-    pub(crate) fn look(&mut self, now: Duration, nodes: &[Standing], shared: Option<&Shared>) {
-        self.judge(now, nodes, shared, false);
+    /// Passes a snapshot of real processes to the invariants.
+    pub fn look(&mut self, now: Duration, nodes: &[Standing]) {
+        self.judge(now, nodes, None, false);
     }
 
-    /// Passes a snapshot to the invariants when the system should be healthy.
-    pub(crate) fn settle(&mut self, now: Duration, nodes: &[Standing], shared: Option<&Shared>) {
-        self.judge(now, nodes, shared, true);
+    /// Passes a snapshot of real processes to the invariants when the system should be healthy.
+    pub fn settle(&mut self, now: Duration, nodes: &[Standing]) {
+        self.judge(now, nodes, None, true);
+    }
+
+    /// Passes a snapshot of a simulated world to the invariants.
+    pub(crate) fn look_at_world(&mut self, now: Duration, nodes: &[Standing], shared: &Shared) {
+        self.judge(now, nodes, Some(shared), false);
+    }
+
+    /// Passes a snapshot of a simulated world to the invariants when the system should be healthy.
+    pub(crate) fn settle_world(&mut self, now: Duration, nodes: &[Standing], shared: &Shared) {
+        self.judge(now, nodes, Some(shared), true);
     }
 
     fn judge(
@@ -101,17 +116,17 @@ impl Judge {
     }
 
     /// Reports a violation that no invariant can detect.
-    pub(crate) fn report(&mut self, now: Duration, invariant: &str, what: String) {
+    pub fn report(&mut self, now: Duration, invariant: &str, what: String) {
         Findings { now, found: &mut self.violations }.report(invariant, what);
     }
 
     /// Returns the violations so far.
-    pub(crate) fn violations(&self) -> &[Violation] {
+    pub fn violations(&self) -> &[Violation] {
         &self.violations
     }
 
     /// Returns all violations.
-    pub(crate) fn into_violations(self) -> Vec<Violation> {
+    pub fn into_violations(self) -> Vec<Violation> {
         self.violations
     }
 }

@@ -33,13 +33,6 @@
 //! | [`Snapshot`], [`Standing`] | the state of all nodes, for invariants |
 //! | [`Outcome`], [`Violation`] | the result of a run |
 //! | [`Disk`] | a disk that loses and tears data, fills up and fails; usable alone |
-//! | [`Scenario`], [`scenarios`] | the built-in worlds of the command `umbel-sim` |
-//! | [`decisions`] | simulation of the cluster's state machines alone, which is faster |
-//! | [`Record`] | an event in the history of a world or of real processes |
-//!
-//! The default feature `command` contains `umbel-sim`, the scenarios with services and modules, and tests of
-//! real processes under faults. Your own simulation tests do not need it. Set `default-features = false` to
-//! save its dependencies.
 //!
 //! # What is simulated
 //! Production code above [`Transport`](umbel_cluster::Transport), [`Clock`](umbel_actors::Clock) and
@@ -72,16 +65,14 @@
 mod admission;
 mod ambient;
 mod assertions;
+mod bug;
 mod chance;
-#[cfg(all(unix, feature = "command"))]
-pub mod chaos;
 mod check;
 #[cfg(target_os = "linux")]
 mod child;
 #[cfg(feature = "app")]
 mod client;
 mod context;
-pub mod decisions;
 mod directories;
 mod disk;
 mod episode;
@@ -102,7 +93,6 @@ mod judge;
 mod kernel;
 mod logs;
 mod machine;
-mod mutant;
 mod network;
 mod network_fault;
 mod operation;
@@ -123,7 +113,6 @@ mod process_fault;
 mod progress;
 mod record;
 mod run;
-mod scenarios;
 mod seen;
 mod shared;
 mod shrink;
@@ -165,8 +154,6 @@ pub use operation::Operation;
 pub use outcome::{Outcome, Violation};
 pub use plan::{AnyFault, Plan};
 pub use process_fault::{Interruption, Point, ProcessFault};
-pub use record::{Conclusion, Record, Step};
-pub use scenarios::{Options, Scenario, scenarios};
 pub use snapshot::Snapshot;
 pub use standing::Standing;
 pub use store::{Committed, SimStore, StoredMail};
@@ -189,13 +176,24 @@ pub use store_fault::StoreFault;
 pub use umbel_derive::simulation;
 pub use world::{MACHINES_MAX, World};
 
-/// Items for Umbel's own crates. They can change in any release.
+/// Items for Umbel's macros and its own trials. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::assertions::note_condition;
+    pub use crate::bug::Bug;
+    pub use crate::chance::Chance;
     pub use crate::check::Test;
-    pub use crate::mutant::Mutant;
-    pub use crate::record::Recorded;
-    pub use crate::scenarios::actors::Recorder;
-    pub use crate::world::{Processes, on_postgres};
+    pub use crate::episode::Episode;
+    pub use crate::host::{TrialHost, address};
+    pub use crate::invariants::{Findings, Invariant, Limits, disagreement};
+    pub use crate::judge::Judge;
+    pub use crate::network::Place;
+    pub use crate::process_fault::draw_busy;
+    pub use crate::record::{ProgramRecord, Record, Recorded, Recorder};
+    pub use crate::snapshot::plan_of;
+    pub use crate::store::TrialStore;
+    pub use crate::tap::tap;
+    pub use crate::trace::Trace;
+    pub use crate::twice::{Taking, twice};
+    pub use crate::world::{Outline, Processes, TrialWorld, on_postgres};
 }

@@ -24,14 +24,13 @@ pub(crate) use self::clock::MachineClock;
 use self::executor::Executor;
 use self::process::{DroppedProcess, Leaving, Process, Started};
 use crate::ambient::{Runtimes, set_now, set_wall};
+use crate::bug::Bug;
 use crate::chance::Chance;
 use crate::disk::{DISK_BYTES, Disk, FailedSync, Syncs};
 use crate::host::Host;
 use crate::kernel::Kernel;
-use crate::mutant::Mutant;
 use crate::network::Place;
-use crate::record::Record;
-use crate::scenarios::actors::Recorder;
+use crate::record::{Record, Recorder};
 use crate::shared::Shared;
 use crate::standing::Standing;
 use crate::tap::tap;
@@ -143,7 +142,7 @@ impl Machine {
             self.disk.erase();
             self.shared.directories().erase(self.number);
         }
-        if self.shared.mutant() == Some(Mutant::StoppedClock) {
+        if self.shared.bug() == Some(Bug::StoppedClock) {
             self.clock.turn_back();
         }
         let place = Place { machine: self.number, life: self.lives };
@@ -165,7 +164,7 @@ impl Machine {
         let host = Host::new(self.shared.clone(), place, self.clock.clone(), storage, handle);
         let node = Arc::new(Mutex::new(Started::NotYet));
         let (program, slot, shared) = (self.program.clone(), node.clone(), self.shared.clone());
-        let mutant = shared.mutant();
+        let bug = shared.bug();
         runtime.spawn(async move {
             let started = AssertUnwindSafe(async { program(host).await }).catch_unwind().await;
             let started = started.unwrap_or_else(|panic| Err(panicked(panic)));
@@ -173,7 +172,7 @@ impl Machine {
                 Ok(node) => {
                     let recorder = Recorder::new(move |record| shared.record(place, record));
                     recorder.record(Record::Started { node: node.id() });
-                    let tap = tokio::spawn(tap(node.clone(), recorder, mutant));
+                    let tap = tokio::spawn(tap(node.clone(), recorder, bug));
                     Started::Up(node, tap.abort_handle())
                 }
                 Err(why) => Started::Failed(why),

@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use std::task::Waker;
 use std::time::Duration;
 
+use crate::bug::Bug;
 use crate::chance::Chance;
-use crate::mutant::Mutant;
 use crate::trace::Trace;
 
 pub(crate) use self::connection::Side;
@@ -41,9 +41,11 @@ const WINDOW_BYTES: usize = 64 * 1024;
 
 /// A machine, and one incarnation of its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) machine: usize,
-    pub(crate) life: u32,
+pub struct Place {
+    /// The number of the machine.
+    pub machine: usize,
+    /// The incarnation of its process, from 1.
+    pub life: u32,
 }
 
 /// Packets in transit to one machine, ordered by arrival time.
@@ -81,8 +83,8 @@ pub(crate) struct Network {
     rare: BTreeMap<(usize, &'static str), Chance>,
     /// True while faults may occur.
     faulty: bool,
-    mutant: Option<Mutant>,
-    /// The bytes that [`Mutant::Overtakes`] holds back until more are written at the same end.
+    bug: Option<Bug>,
+    /// The bytes that [`Bug::Overtakes`] holds back until more are written at the same end.
     kept_back: BTreeMap<(u64, Side), Payload>,
 }
 
@@ -105,14 +107,14 @@ impl Network {
             sequence: 0,
             rare: BTreeMap::new(),
             faulty: true,
-            mutant: None,
+            bug: None,
             kept_back: BTreeMap::new(),
         }
     }
 
     /// Plants a bug.
-    pub(crate) fn mutant(mut self, mutant: Option<Mutant>) -> Self {
-        self.mutant = mutant;
+    pub(crate) fn bug(mut self, bug: Option<Bug>) -> Self {
+        self.bug = bug;
         self
     }
 

@@ -5,7 +5,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::decisions::Decisions;
 use crate::fault::Planned;
 use crate::plan::Plan;
 use crate::trace::Trace;
@@ -45,6 +44,10 @@ pub struct Outcome {
     /// The faults of the type [`Fault`](crate::Fault), in order. [`Outcome::plan`] returns all.
     #[serde(skip)]
     pub faults: Vec<Planned>,
+    /// All faults, or `None` for a run without a world.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub plan: Option<Plan>,
     /// All events, if they were requested.
     #[serde(skip)]
     pub lines: Vec<String>,
@@ -61,15 +64,9 @@ const LINE_CHARS_MAX: usize = 240;
 
 impl Outcome {
     /// Returns all faults of the run, for [`World::plan`](crate::World::plan).
-    ///
-    /// They are read from [`Outcome::replay`]. If that has no list, they are [`Outcome::faults`].
     #[must_use]
     pub fn plan(&self) -> Plan {
-        // Programs construct outcomes, so the struct cannot get a field for the plan.
-        let listed = self.replay.as_deref().and_then(|line| {
-            line.get(line.rfind(r#"[{"at_ms""#)?..=line.rfind(']')?)?.parse().ok()
-        });
-        listed.unwrap_or_else(|| self.faults.clone().into())
+        self.plan.clone().unwrap_or_default()
     }
 
     /// Returns whether the run was repeated and the two runs differ.
@@ -127,8 +124,8 @@ impl fmt::Display for Outcome {
             "FAIL {scenario} seed={seed} invariant={invariant} at={at_seconds:.3}s trace={trace}"
         )?;
         writeln!(f, "  {what}")?;
-        if ![Decisions::NAME, "leases"].contains(&scenario.as_str()) {
-            writeln!(f, "faults: {}", self.plan())?;
+        if let Some(plan) = &self.plan {
+            writeln!(f, "faults: {plan}")?;
         }
         let mut suspects: Vec<_> =
             self.lines.iter().filter_map(|it| it.strip_prefix(SUSPECT)).collect();

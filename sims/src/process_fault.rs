@@ -168,11 +168,6 @@ impl ProcessFault {
         Self::Busy { node, ms }
     }
 
-    /// Draws a busy application. Half of them outlast a default lease.
-    pub(crate) fn draw_busy(chance: &mut Chance, nodes: usize) -> Self {
-        Self::busy(chance.below(nodes), 1 + chance.below(11_000) as u64)
-    }
-
     /// Returns whether the fault is possible among this many nodes, and takes at most `ms_max`.
     pub(crate) fn fits(&self, nodes: usize, ms_max: u64) -> bool {
         match *self {
@@ -224,4 +219,9 @@ impl Interruption {
             Self::Reset => None,
         }
     }
+}
+
+/// Draws a busy application. Half of them outlast a default lease.
+pub fn draw_busy(chance: &mut Chance, nodes: usize) -> ProcessFault {
+    ProcessFault::busy(chance.below(nodes), 1 + chance.below(11_000) as u64)
 }

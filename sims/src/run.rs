@@ -18,6 +18,7 @@ use umbel_actors::__private::simulation::{Simulator, simulate};
 use self::operator::Operator;
 use crate::ambient::{Breach, Runtimes, take_breaches};
 use crate::assertions::{Panic, take_conditions, with_panics};
+use crate::bug::Bug;
 use crate::chance::Chance;
 use crate::disk::TimedSyncs;
 use crate::episode::Episode;
@@ -28,7 +29,6 @@ use crate::judge::Judge;
 use crate::kernel::Kernel;
 use crate::logs;
 use crate::machine::{Machine, Program, panicked};
-use crate::mutant::Mutant;
 use crate::network::Network;
 use crate::outcome::Outcome;
 use crate::plan::{AnyFault, Plan};
@@ -82,10 +82,10 @@ impl<'a> Run<'a> {
     ) -> Self {
         let plan = world.all_planned();
         let machines = world.programs.len() + world.clients.len() + world.outside.len();
-        let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
-        let mut store = Server::new(world.seed, &plan, world.mutant);
+        let network = Network::new(machines, world.seed, world.keep_lines).bug(world.bug);
+        let mut store = Server::new(world.seed, &plan, world.bug);
         store.databases = Databases::new(world.files_have_faults(), postgres);
-        let shared = Shared::new(network, store, world.mutant);
+        let shared = Shared::new(network, store, world);
         shared.plan().clone_from(&plan);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
         shared.fleet().is_checked = world.is_checked;
@@ -94,8 +94,8 @@ impl<'a> Run<'a> {
         if let Some(migrated) = &world.migrated {
             shared.directories().share(&migrated.files());
         }
-        shared.fleet().has_control_threads = plan.faults().any(|(_, it)| it.is_busy())
-            && world.mutant != Some(Mutant::NoControlThread);
+        shared.fleet().has_control_threads =
+            plan.faults().any(|(_, it)| it.is_busy()) && world.bug != Some(Bug::NoControlThread);
         shared.fleet().names.extend(world.outside.iter().map(|(name, _)| name.clone()));
         let seed = |machine: usize| Chance::of(world.seed, &[machine as u64]).next();
         let done = Arc::default();
@@ -113,7 +113,7 @@ impl<'a> Run<'a> {
         };
         let machines: Vec<_> = programs.into_iter().enumerate().map(machine).collect();
         machines.iter().for_each(|it| it.clock().jump(-(world.earlier_by.as_millis() as i64)));
-        let mut judge = Judge::new(&world.checks, world.limits);
+        let mut judge = Judge::new((world.own_invariants)(), world.limits).checking(&world.checks);
         if world.checks_network {
             judge.check_network();
         }
@@ -196,7 +196,7 @@ impl<'a> Run<'a> {
             if well_since.is_some_and(|since| self.now >= since + STAYS) {
                 self.outlast_mail();
                 self.outlast_feeds();
-                self.judge.settle(self.now, &self.standings(), Some(&self.shared));
+                self.judge.settle_world(self.now, &self.standings(), &self.shared);
                 self.outlast_waits();
                 break;
             }
@@ -273,6 +273,7 @@ impl<'a> Run<'a> {
             violations: self.judge.into_violations(),
             replay: self.world.replay_line(&self.plan),
             faults: self.plan.basic(),
+            plan: Some(self.plan.clone()),
             lines: trace.take_lines(),
         };
         if let Some((first, refused)) = outcome.violations.first_mut().zip(seen.refused.as_ref()) {
@@ -349,7 +350,7 @@ impl<'a> Run<'a> {
             }
             self.look_at_mail(&nodes);
             self.hear_ledger();
-            self.judge.look(self.now, &nodes, Some(&self.shared));
+            self.judge.look_at_world(self.now, &nodes, &self.shared);
         }
     }
 

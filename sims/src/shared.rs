@@ -8,20 +8,22 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::bug::Bug;
 use crate::directories::Directories;
 use crate::fleet::Fleet;
 use crate::invariants::Audits;
-use crate::mutant::Mutant;
 use crate::network::{Network, Place};
 use crate::plan::Plan;
 use crate::record::{Record, Recorded};
 use crate::store::Server;
 use crate::turns::Turns;
+use crate::world::World;
 
 /// The state that a world shares with its processes. One thread runs at a time, so no lock is ever
 /// contended.
 pub(crate) struct Shared {
-    mutant: Option<Mutant>,
+    bug: Option<Bug>,
+    mutant: Option<Arc<dyn Any + Send + Sync>>,
     network: Mutex<Network>,
     store: Mutex<Server>,
     records: Mutex<Vec<Recorded>>,
@@ -35,9 +37,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(network: Network, store: Server, mutant: Option<Mutant>) -> Arc<Self> {
+    pub(crate) fn new(network: Network, store: Server, world: &World) -> Arc<Self> {
         Arc::new(Self {
-            mutant,
+            bug: world.bug,
+            mutant: world.mutant.clone(),
             network: Mutex::new(network),
             store: Mutex::new(store),
             records: Mutex::default(),
@@ -51,8 +54,12 @@ impl Shared {
         })
     }
 
-    pub(crate) fn mutant(&self) -> Option<Mutant> {
-        self.mutant
+    pub(crate) fn bug(&self) -> Option<Bug> {
+        self.bug
+    }
+
+    pub(crate) fn mutant(&self) -> Option<&(dyn Any + Send + Sync)> {
+        self.mutant.as_deref()
     }
 
     pub(crate) fn network(&self) -> MutexGuard<'_, Network> {
@@ -100,7 +107,12 @@ impl Shared {
     pub(crate) fn record(&self, place: Place, record: Record) {
         let mut network = self.network();
         if network.runs(place) {
-            network.note(format_args!("m{} {record:?}", place.machine));
+            match &record {
+                Record::Program(event) => {
+                    network.note(format_args!("m{} {event:?}", place.machine))
+                }
+                event => network.note(format_args!("m{} {event:?}", place.machine)),
+            }
             let at = network.now();
             drop(network);
             let Place { machine, life: process } = place;

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use umbel_durable::Durable;
 use umbel_protocol::NodeId;
 
+use crate::plan::Plan;
 use crate::shared::Shared;
 use crate::standing::Standing;
 use crate::store::Committed;
@@ -49,4 +50,12 @@ impl Snapshot<'_> {
     pub fn oracle<T: Default + Send + 'static>(&self) -> Arc<Mutex<T>> {
         self.shared.expect("only a simulated world has oracles").oracle()
     }
+}
+
+/// Returns all faults of a snapshot's run.
+///
+/// # Panics
+/// Panics for a history of real processes.
+pub fn plan_of(snapshot: &Snapshot<'_>) -> Plan {
+    snapshot.shared.expect("only a simulated world has a plan").plan().clone()
 }

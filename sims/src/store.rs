@@ -7,6 +7,7 @@ mod databases;
 mod probe;
 mod queues;
 mod server;
+mod trials;
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,6 +27,8 @@ pub(crate) use self::databases::Databases;
 pub(crate) use self::probe::SqlProbe;
 use self::server::Call;
 pub(crate) use self::server::{Access, Refusal, Server};
+pub use self::trials::TrialStore;
+use crate::bug::Bug;
 use crate::machine::MachineClock;
 use crate::network::Place;
 use crate::process_fault::Point;
@@ -51,38 +54,6 @@ struct Observer(SimStore);
 impl SimStore {
     pub(crate) fn new(shared: Arc<Shared>, place: Place, clock: MachineClock) -> Self {
         Self { shared, place, clock }
-    }
-
-    /// Lets the store reject each commit with this event.
-    #[cfg(feature = "command")]
-    pub(crate) fn forbid_event(&self, json: &'static str) {
-        self.shared.store().data.forbidden_event = Some(json);
-    }
-
-    /// Returns another database with the present content of this one.
-    #[cfg(feature = "command")]
-    pub(crate) fn copy(&self) -> umbel_durable::MemoryStore {
-        let copy = umbel_durable::MemoryStore::new();
-        *copy.tables() = self.shared.store().data.tables().clone();
-        copy
-    }
-
-    /// Lets some calls take so long that several others overtake them.
-    #[cfg(feature = "command")]
-    pub(crate) fn make_uneven(&self) {
-        self.shared.store().is_uneven = true;
-    }
-
-    /// Adds the invariant `fences-true`, unless it could end the run before a mutant meets its own invariant.
-    #[cfg(feature = "command")]
-    pub(crate) fn check_fences(&self) {
-        self.shared.store().data.ledger.fences.are_checked =
-            self.shared.mutant().is_none_or(|it| it.caught_by() == "fences-true");
-    }
-
-    #[cfg(feature = "command")]
-    pub(crate) fn was_restored(&self) -> bool {
-        self.shared.store().data.restores > 0
     }
 
     fn call<T: Send + 'static>(
@@ -218,7 +189,7 @@ impl Probe for Observer {
     }
 
     fn omits(&self, safeguard: Safeguard) -> bool {
-        self.0.shared.mutant().and_then(bugs::omitted) == Some(safeguard)
+        self.0.shared.bug() == Some(Bug::Omits(safeguard))
     }
 }
 

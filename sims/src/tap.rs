@@ -3,12 +3,11 @@
 use umbel_cluster::{MemberChange, Node};
 use umbel_protocol::MemberState;
 
-use crate::mutant::Mutant;
-use crate::record::Record;
-use crate::scenarios::actors::Recorder;
+use crate::bug::Bug;
+use crate::record::{Record, Recorder};
 
 /// Records each membership change that `node` reports, while this future is polled.
-pub(crate) async fn tap(node: Node, recorder: Recorder, mutant: Option<Mutant>) {
+pub async fn tap(node: Node, recorder: Recorder, bug: Option<Bug>) {
     // Read the incarnation now: the node may become another one later.
     let (mut watch, mut at) = (node.watch_members(), node.id());
     loop {
@@ -24,7 +23,7 @@ pub(crate) async fn tap(node: Node, recorder: Recorder, mutant: Option<Mutant>) 
         };
         for event in events {
             let (of, state) = (event.member.node, event.state);
-            let again = state.is_over() && mutant == Some(Mutant::OldNews);
+            let again = state.is_over() && bug == Some(Bug::OldNews);
             recorder.record(Record::Member { at: at.clone(), of: of.clone(), state });
             if again {
                 let (at, state) = (at.clone(), MemberState::Alive);

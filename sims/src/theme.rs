@@ -7,7 +7,7 @@ use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::network_fault::NetworkFault;
 use crate::plan::{AnyFault, Entry, Plan};
-use crate::process_fault::{Interruption, Point, ProcessFault};
+use crate::process_fault::{Interruption, Point, ProcessFault, draw_busy};
 use crate::store_fault::StoreFault;
 
 /// A pause that outlasts a default lease, and the election after it.
@@ -50,8 +50,7 @@ pub(crate) fn explore(chance: Chance, mixed: Plan, nodes: usize, span_ms: u64) -
         }
         drawing.answers();
         if drawing.chance.one_in(8) {
-            let (at, fault) =
-                (drawing.moment(), ProcessFault::draw_busy(&mut drawing.chance, nodes));
+            let (at, fault) = (drawing.moment(), draw_busy(&mut drawing.chance, nodes));
             drawing.add(at, fault);
         }
     }

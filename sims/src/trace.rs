@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Records every event, in order. Two runs are equal if their hashes are.
 #[derive(Debug)]
-pub(crate) struct Trace {
+pub struct Trace {
     hash: Fnv,
     events: u64,
     lines: Option<Vec<String>>,
@@ -29,12 +29,14 @@ impl Write for Fnv {
 const ARRIVES: &str = "<-";
 
 impl Trace {
-    pub(crate) fn new(keep_lines: bool) -> Self {
+    /// Creates an empty trace.
+    pub fn new(keep_lines: bool) -> Self {
         let lines = keep_lines.then(Vec::new);
         Self { hash: Fnv(0xcbf2_9ce4_8422_2325), events: 0, lines }
     }
 
-    pub(crate) fn note(&mut self, at: Duration, what: fmt::Arguments<'_>) {
+    /// Records an event.
+    pub fn note(&mut self, at: Duration, what: fmt::Arguments<'_>) {
         self.events += 1;
         writeln!(self.hash, "{} {what}", at.as_micros()).expect("hashing does not fail");
         if let Some(lines) = &mut self.lines {
@@ -53,15 +55,18 @@ impl Trace {
         line.split_whitespace().nth(2) == Some(ARRIVES)
     }
 
-    pub(crate) fn hash(&self) -> u64 {
+    /// Returns the hash of all events.
+    pub fn hash(&self) -> u64 {
         self.hash.0
     }
 
-    pub(crate) fn events(&self) -> u64 {
+    /// Returns the number of events.
+    pub fn events(&self) -> u64 {
         self.events
     }
 
-    pub(crate) fn take_lines(&mut self) -> Vec<String> {
+    /// Returns the lines that were kept, and keeps no further ones.
+    pub fn take_lines(&mut self) -> Vec<String> {
         self.lines.take().unwrap_or_default()
     }
 }

@@ -31,14 +31,15 @@ impl Take {
 
 /// The options of one of the two runs.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Taking {
+pub struct Taking {
     pub(crate) take: Take,
-    pub(crate) keep_lines: bool,
+    /// True if the outcome must have its lines.
+    pub keep_lines: bool,
 }
 
 /// Returns the first of two runs. If the second one differs, adds a violation with the first event
 /// that differs, and the lines before it.
-pub(crate) fn twice(keep_lines: bool, run: impl Fn(Taking) -> Outcome) -> Outcome {
+pub fn twice(keep_lines: bool, run: impl Fn(Taking) -> Outcome) -> Outcome {
     let one = run(Taking { take: Take::First, keep_lines });
     let other = run(Taking { take: Take::Second, keep_lines });
     if (&one.trace, one.events) == (&other.trace, other.events) {
@@ -100,6 +101,7 @@ mod tests {
             settled_after_seconds: None,
             violations: Vec::new(),
             faults: Vec::new(),
+            plan: None,
             lines: lines.iter().map(|line| (*line).to_owned()).collect(),
             replay: None,
         }

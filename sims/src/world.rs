@@ -8,7 +8,9 @@ mod outside;
 mod postgres;
 mod processes;
 mod running;
+mod trials;
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::future::Future;
@@ -23,12 +25,13 @@ use self::migrated::{Migrate, Migrated};
 pub use self::postgres::on_postgres;
 pub(crate) use self::processes::Call;
 pub use self::processes::Processes;
+pub use self::trials::{Outline, TrialWorld};
+use crate::bug::Bug;
 use crate::fault::Faults;
 use crate::fleet::{LEASES_KEPT, LEAVES_CLEAN};
 use crate::host::Host;
-use crate::invariants::{Check, Limits};
+use crate::invariants::{Check, Invariant, Limits};
 use crate::machine::Program;
-use crate::mutant::Mutant;
 use crate::plan::Plan;
 use crate::snapshot::Snapshot;
 
@@ -88,7 +91,11 @@ pub struct World {
     /// The longest stall of a turn that an explored scenario draws.
     pub(crate) stall_ms_max: u64,
     pub(crate) limits: Limits,
-    pub(crate) mutant: Option<Mutant>,
+    /// Returns the invariants that judge the records of the programs.
+    pub(crate) own_invariants: fn() -> Vec<Box<dyn Invariant>>,
+    pub(crate) bug: Option<Bug>,
+    /// The name of a planted bug, in a type that only the programs know.
+    pub(crate) mutant: Option<Arc<dyn Any + Send + Sync>>,
     pub(crate) keep_lines: bool,
     pub(crate) replay: Option<String>,
     /// True if the lines include calls and logs.
@@ -146,6 +153,8 @@ impl World {
             has_deadlines: false,
             stall_ms_max: u64::MAX,
             limits: Limits::default(),
+            own_invariants: Vec::new,
+            bug: None,
             mutant: None,
             keep_lines: false,
             replay: None,
@@ -423,20 +432,6 @@ impl World {
 
     pub(crate) fn with_story(self) -> Self {
         Self { tells_story: true, ..self.keep_lines() }
-    }
-
-    /// Sets the limits of what may accumulate at each node. Default: the limits of every node.
-    pub(crate) fn limits(mut self, limits: Limits) -> Self {
-        self.limits = limits;
-        self
-    }
-
-    /// Plants a bug, to see it caught. For tests of the simulator. Bugs in the application exist
-    /// only in our own scenarios.
-    #[doc(hidden)]
-    pub fn mutant(mut self, mutant: Mutant) -> Self {
-        self.mutant = Some(mutant);
-        self
     }
 
     /// Keeps all events in [`Outcome::lines`](crate::Outcome::lines), which costs memory.

@@ -5,7 +5,7 @@ use umbel_protocol::MemberState;
 use crate::standing::Standing;
 
 /// Returns the first difference between the nodes' views, if there is one.
-pub(crate) fn disagreement(nodes: &[Standing]) -> Option<String> {
+pub fn disagreement(nodes: &[Standing]) -> Option<String> {
     nodes.iter().find_map(|one| {
         let others = || nodes.iter().filter(|other| other.node != one.node);
         let name = &one.node;

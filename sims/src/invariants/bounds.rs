@@ -15,27 +15,32 @@ pub(super) struct Bounds(pub(super) Limits);
 
 /// The limits of a node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub struct Limits {
     /// Messages in one mailbox.
-    pub(crate) unread: u64,
+    pub unread: u64,
     /// Unsent control data on one link.
-    pub(crate) control_bytes: u64,
+    pub control_bytes: u64,
     /// Unsent messages and answers on one link.
-    pub(crate) data_bytes: u64,
+    pub data_bytes: u64,
     /// Open asks over one link, in both directions.
-    pub(crate) asks_per_link: u64,
+    pub asks_per_link: u64,
     /// Registry entries of one incarnation.
-    pub(crate) entries_per_life: u64,
-    pub(crate) topics: u64,
-    pub(crate) members: u64,
-    pub(crate) links: u64,
-    pub(crate) top_level_actors: u64,
-    pub(crate) tasks: u64,
+    pub entries_per_life: u64,
+    /// Topics that the node knows.
+    pub topics: u64,
+    /// Members that the node knows.
+    pub members: u64,
+    /// Open links.
+    pub links: u64,
+    /// Actors without a parent.
+    pub top_level_actors: u64,
+    /// Tasks of the node's runtime.
+    pub tasks: u64,
 }
 
 impl Limits {
     /// The documented limits of every node. Mailboxes, actors and tasks depend on the application.
-    pub(crate) const ANY: Self = Self {
+    pub const ANY: Self = Self {
         unread: u64::MAX,
         // `Unsent` documents this limit. If a message exceeds it, the link is closed.
         control_bytes: (64 + 4) << 20,

@@ -34,7 +34,10 @@ impl Simulated {
             network.process_started(Place { machine, life: 1 });
         }
         let store = Server::new(0, &Plan::new(), None);
-        Self { shared: Shared::new(network, store, None), ports: Arc::new(AtomicU16::new(1)) }
+        Self {
+            shared: Shared::new(network, store, &crate::World::new(0)),
+            ports: Arc::new(AtomicU16::new(1)),
+        }
     }
 
     /// Advances the network's time with the runtime's, as a world does for its machines.

@@ -5,7 +5,7 @@ use umbel_protocol::Hello;
 
 use super::connection::Payload;
 use super::{Network, Side};
-use crate::mutant::Mutant;
+use crate::bug::Bug;
 use crate::network_fault::Lane;
 
 /// The first bytes of each part of a greeting.
@@ -37,18 +37,18 @@ impl Network {
     pub(super) fn send(&mut self, number: u64, side: Side, bytes: &[u8], count: usize) {
         let Some(connection) = self.connections.get_mut(&number) else { return };
         let mut sent = bytes[..count].to_vec();
-        if let (Some(mutant), Some(Lane::Control)) = (self.mutant, connection.lane) {
-            sent = forged(mutant, &sent).unwrap_or(sent);
+        if let (Some(bug), Some(Lane::Control)) = (self.bug, connection.lane) {
+            sent = forged(bug, &sent).unwrap_or(sent);
         }
         let payload = Payload::Bytes(sent);
-        let mutant = self.mutant.filter(|_| count == bytes.len() && is_of_actors(bytes));
-        let drawn = mutant.map(|_| connection.end(side).chance().below(8));
-        match (mutant, drawn) {
-            (Some(Mutant::Repeats), Some(0)) => {
+        let bug = self.bug.filter(|_| count == bytes.len() && is_of_actors(bytes));
+        let drawn = bug.map(|_| connection.end(side).chance().below(8));
+        match (bug, drawn) {
+            (Some(Bug::Repeats), Some(0)) => {
                 self.post(number, side.other(), payload.clone());
                 self.post(number, side.other(), payload);
             }
-            (Some(Mutant::Overtakes), Some(0..4)) => {
+            (Some(Bug::Overtakes), Some(0..4)) => {
                 let before = self.kept_back.insert((number, side), payload);
                 before.into_iter().for_each(|one| self.post(number, side.other(), one));
             }
@@ -61,13 +61,13 @@ impl Network {
     }
 }
 
-/// Returns a write of the control lane as a mutant changes it, or `None` if it stays the same.
-fn forged(mutant: Mutant, bytes: &[u8]) -> Option<Vec<u8>> {
-    match mutant {
-        Mutant::NoProbes => Some(without(bytes, |message| message[0] == 3)),
-        Mutant::EndlessPublish => Some(changed(bytes, demand_waiting)),
-        Mutant::NoRelay => Some(without(bytes, is_relayed)),
-        Mutant::LoudMinority => {
+/// Returns a write of the control lane as a bug changes it, or `None` if it stays the same.
+fn forged(bug: Bug, bytes: &[u8]) -> Option<Vec<u8>> {
+    match bug {
+        Bug::NoProbes => Some(without(bytes, |message| message[0] == 3)),
+        Bug::EndlessPublish => Some(changed(bytes, demand_waiting)),
+        Bug::NoRelay => Some(without(bytes, is_relayed)),
+        Bug::LoudMinority => {
             let mut hello = hello(bytes)?;
             hello.held.over.as_mut()?.side.linked = u32::MAX;
             let mut body = Vec::new();
@@ -128,7 +128,7 @@ fn is_relayed(message: &[u8]) -> bool {
     packet.is_ok_and(|(name, bytes)| name == "umbel.ownership" && bytes.first() == Some(&0xff))
 }
 
-/// Returns whether the bytes are whole frames with messages of actors. What a mutant changes must
+/// Returns whether the bytes are whole frames with messages of actors. What a bug changes must
 /// still be frames.
 fn is_of_actors(bytes: &[u8]) -> bool {
     let mark = b"/talker";

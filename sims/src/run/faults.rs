@@ -4,10 +4,10 @@ use std::task::Waker;
 use std::time::Duration;
 
 use super::Run;
+use crate::bug::Bug;
 use crate::episode::Episode;
 use crate::fault::Fault;
 use crate::machine::Machine;
-use crate::mutant::Mutant;
 use crate::network::Condition;
 use crate::plan::AnyFault;
 use crate::process_fault::{Interruption, ProcessFault};
@@ -164,7 +164,7 @@ impl Run<'_> {
         if let Some(node) = self.machines[machine].node() {
             self.judge.died(node.id(), self.now);
         }
-        if self.world.mutant == Some(Mutant::Undead) {
+        if self.world.bug == Some(Bug::Undead) {
             return;
         }
         self.shared.turns().history.interrupt(machine, self.now, true);
@@ -181,7 +181,7 @@ impl Run<'_> {
     pub(super) fn heal(&mut self) {
         self.shared.network().note(format_args!("the faults are over"));
         self.shared.network().mend();
-        if self.world.mutant == Some(Mutant::NeverMends) {
+        if self.world.bug == Some(Bug::NeverMends) {
             self.shared.network().spoil(0, 1, Condition::Cut { until: Duration::MAX });
         }
         let unmet = self.shared.turns().scheduler.unmet().cloned();

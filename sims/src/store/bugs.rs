@@ -1,24 +1,23 @@
-//! The mutants of durable actors: bugs of the store, and safeguards that the runtime leaves out.
+//! The planted bugs of the store.
 
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use umbel_durable::__private::Safeguard;
 use umbel_durable::StoreError;
 use umbel_durable::store::{
     Commit, Committed, KeyEvents, Read, SHARDS, Snapshot, State, Tables, shard_of,
 };
 
 use super::committed::all_mail;
-use crate::mutant::Mutant;
+use crate::bug::Bug;
 
 type KindAndKey = (&'static str, Arc<str>);
 
 /// The calls of the tables in which a bug can be planted.
 #[derive(Default)]
 pub(super) struct Bugs {
-    mutant: Option<Mutant>,
+    bug: Option<Bug>,
     /// The part of the last commit that is written only before the next one.
     rest: Option<Commit>,
     /// The stamp of the last commit that has changed each state, and the state before it.
@@ -26,17 +25,17 @@ pub(super) struct Bugs {
 }
 
 impl Bugs {
-    pub(super) fn new(mutant: Option<Mutant>) -> Self {
-        Self { mutant, ..Self::default() }
+    pub(super) fn new(bug: Option<Bug>) -> Self {
+        Self { bug, ..Self::default() }
     }
 
     /// Changes the result of a read.
     pub(super) fn read(&self, tables: &Tables, read: &Read, mut snapshot: Snapshot) -> Snapshot {
-        match self.mutant {
-            Some(Mutant::SortsById) => {
+        match self.bug {
+            Some(Bug::SortsById) => {
                 snapshot.mail.iter_mut().for_each(|it| it.plain.sort_by_key(|it| it.mail.id));
             }
-            Some(Mutant::ReadsBeforeClaim) => {
+            Some(Bug::ReadsBeforeClaim) => {
                 for (key, state) in read.states.iter().zip(&mut snapshot.states) {
                     if let Some((written, before)) = self.replaced.get(&(read.kind, key.clone()))
                         && stamp(tables, read.kind, shard_of(key)) != Some(*written)
@@ -56,7 +55,7 @@ impl Bugs {
         commit: &Commit,
     ) -> Result<Committed, StoreError> {
         // A commit without turns belongs to no durable actor.
-        let Some(mutant) = self.mutant.filter(|_| !commit.turns.is_empty()) else {
+        let Some(bug) = self.bug.filter(|_| !commit.turns.is_empty()) else {
             return tables.commit(commit);
         };
         if let Some(rest) = self.rest.take() {
@@ -65,26 +64,26 @@ impl Bugs {
         let (kind, mut commit) = (commit.kind, commit.clone());
         let (mut rest, mut before) = (Commit { kind, ..Commit::default() }, Vec::new());
         let keys: Vec<_> = commit.states.iter().map(|(key, _)| key.clone()).collect();
-        match mutant {
-            Mutant::NoStamp => {
+        match bug {
+            Bug::NoStamp => {
                 for fence in &mut commit.shards {
                     fence.stamp = stamp(tables, kind, fence.shard).unwrap_or_default();
                 }
             }
-            Mutant::ReadsBeforeClaim => {
+            Bug::ReadsBeforeClaim => {
                 before =
                     tables.read(&Read { kind, states: keys.clone(), ..Read::default() }).states;
             }
-            Mutant::TakesLater => {
+            Bug::TakesLater => {
                 rest.taken = commit.taken.extract_if(.., |(place, _)| place.due == 0).collect();
             }
-            Mutant::IgnoresGoneMail => {
+            Bug::IgnoresGoneMail => {
                 let stored = all_mail(tables, kind);
                 commit
                     .taken
                     .retain(|taken| stored.iter().any(|it| (it.place(), it.mail.id) == *taken));
             }
-            Mutant::ReceiptLater => rest.receipts = take(&mut commit.receipts),
+            Bug::ReceiptLater => rest.receipts = take(&mut commit.receipts),
             _ => {}
         }
         let committed = tables.commit(&commit)?;
@@ -100,55 +99,21 @@ impl Bugs {
     }
 
     pub(super) fn key_events(&self, mut page: KeyEvents) -> KeyEvents {
-        match (self.mutant, &mut page.events[..]) {
-            (Some(Mutant::SkipsEvent), [_, _, _, ..]) => _ = page.events.remove(1),
-            (Some(Mutant::DirtyEvent), [_, .., last]) => last.at += 1,
-            (Some(Mutant::HidesExpiry), _) => page.floor = 0,
+        match (self.bug, &mut page.events[..]) {
+            (Some(Bug::SkipsEvent), [_, _, _, ..]) => _ = page.events.remove(1),
+            (Some(Bug::DirtyEvent), [_, .., last]) => last.at += 1,
+            (Some(Bug::HidesExpiry), _) => page.floor = 0,
             _ => {}
         }
         page
     }
 
     pub(super) fn cursor(&self, after: &[u64; SHARDS]) -> [u64; SHARDS] {
-        match self.mutant {
-            Some(Mutant::OneCursor) => [after.iter().copied().fold(0, u64::max); SHARDS],
+        match self.bug {
+            Some(Bug::OneCursor) => [after.iter().copied().fold(0, u64::max); SHARDS],
             _ => *after,
         }
     }
-}
-
-/// Returns the safeguard that a mutant leaves out.
-pub(super) fn omitted(mutant: Mutant) -> Option<Safeguard> {
-    Some(match mutant {
-        Mutant::AnswersEarly => Safeguard::AnswerWaits,
-        Mutant::ReadSkipsStamp => Safeguard::ReadChecksStamp,
-        Mutant::ErrorSkipsStamp => Safeguard::ErrorChecksStamp,
-        Mutant::KeepsMemory => Safeguard::DropsMemory,
-        Mutant::KeepsFailedState => Safeguard::DropsFailedState,
-        Mutant::StaleValue => Safeguard::ChecksText,
-        Mutant::RunsAhead => Safeguard::WaitsForCommit,
-        Mutant::MissesOwnReceipt => Safeguard::SeesOwnReceipt,
-        Mutant::UnknownAsRefused => Safeguard::DoubtStays,
-        Mutant::SkipsMissed => Safeguard::FiresLate,
-        Mutant::FiresForgotten => Safeguard::DropsForgotten,
-        Mutant::OvertakesTells => Safeguard::FollowsTells,
-        Mutant::OnlyHints => Safeguard::Polls,
-        Mutant::NeverClaimsAgain => Safeguard::ClaimsAgain,
-        Mutant::ClaimsUnchecked => Safeguard::ChecksGrant,
-        Mutant::RemindersFirst => Safeguard::OrdersByTime,
-        Mutant::DropsTicks => Safeguard::KeepsTicks,
-        Mutant::MailFirst => Safeguard::TakesTurns,
-        Mutant::RandomIds => Safeguard::DerivesIds,
-        Mutant::ReadPassesWrite => Safeguard::ReadFollowsWrites,
-        Mutant::TrustsCommit => Safeguard::ChecksBesideCommit,
-        Mutant::FencesItself => Safeguard::KnowsOwnStamps,
-        Mutant::SharesShard => Safeguard::CommitsApart,
-        Mutant::ReadsMailEarly => Safeguard::MailWaitsForCommit,
-        Mutant::LoadsTwice => Safeguard::LoadsInTurn,
-        Mutant::TrustsHint => Safeguard::ChecksHint,
-        Mutant::NeverRereads | Mutant::StaleWatch => Safeguard::RereadsEvents,
-        _ => return None,
-    })
 }
 
 fn stamp(tables: &Tables, kind: &'static str, shard: u8) -> Option<i64> {

@@ -9,8 +9,8 @@ use umbel_durable::{StoreError, Which};
 
 use super::bugs::Bugs;
 use super::committed::all_mail;
+use crate::bug::Bug;
 use crate::invariants::{Content, Feeds, Ledger, Timeline};
-use crate::mutant::Mutant;
 
 /// The content of the store, with the account that the invariants keep of it.
 #[derive(Default)]
@@ -30,8 +30,8 @@ pub(crate) struct Data {
 pub(super) struct Backup(Tables, Content, Timeline);
 
 impl Data {
-    pub(super) fn new(mutant: Option<Mutant>) -> Self {
-        Self { bugs: Bugs::new(mutant), ..Self::default() }
+    pub(super) fn new(bug: Option<Bug>) -> Self {
+        Self { bugs: Bugs::new(bug), ..Self::default() }
     }
 
     pub(super) fn tables(&self) -> &Tables {

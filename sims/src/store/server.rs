@@ -10,8 +10,8 @@ use umbel_durable::store::Overlap;
 
 use super::data::{Backup, Data};
 use super::databases::Databases;
+use crate::bug::Bug;
 use crate::chance::Chance;
-use crate::mutant::Mutant;
 use crate::network::{Network, Place};
 use crate::plan::{AnyFault, Plan};
 use crate::seen::RowsSeen;
@@ -91,7 +91,7 @@ enum Packet {
 }
 
 impl Server {
-    pub(crate) fn new(seed: u64, plan: &Plan, mutant: Option<Mutant>) -> Self {
+    pub(crate) fn new(seed: u64, plan: &Plan, bug: Option<Bug>) -> Self {
         let backup = |(at_ms, fault): (u64, &AnyFault)| match fault {
             AnyFault::Store(StoreFault::Restored { back_ms }) => {
                 Some((Duration::from_millis(at_ms.saturating_sub(*back_ms)), None))
@@ -103,7 +103,7 @@ impl Server {
         Self {
             seed,
             now,
-            data: Data::new(mutant),
+            data: Data::new(bug),
             databases: Databases::default(),
             is_read: false,
             rows_seen: BTreeMap::new(),

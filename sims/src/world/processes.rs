@@ -111,6 +111,7 @@ struct WholeOutcome {
     settled_after_seconds: Option<f64>,
     violations: Vec<Violation>,
     faults: Vec<Planned>,
+    plan: Option<Plan>,
     lines: Vec<String>,
     replay: Option<String>,
 }

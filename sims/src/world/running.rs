@@ -98,6 +98,7 @@ impl World {
             violations: vec![violation],
             replay: self.replay_line(&plan),
             faults: plan.basic(),
+            plan: Some(plan),
             lines: Vec::new(),
         }
     }

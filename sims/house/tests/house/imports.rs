@@ -139,13 +139,11 @@ fn check_dependency(
     let folder = member.folder;
     // With `workspace = true`, cargo allows neither a path, a version, a git address nor another
     // name. All of that is in the root manifest, which is checked as well.
-    // The simulator is published, and the workspace's entry of `umbel` has no version.
-    let needs_version = folder == "sims" && name == FRONT_DOOR;
     // These are mostly dependencies of dependencies.
     let only_adds_features = member.name == FEATURES;
     // The limit that ractor_cluster needs must not reach the programs without it.
     let has_own_limit = folder == "cluster/ractor" && name == "ractor";
-    if !inherits(Some(dependency)) && !needs_version && !only_adds_features && !has_own_limit {
+    if !inherits(Some(dependency)) && !only_adds_features && !has_own_limit {
         violations.push(format!("{folder}: {name} is not the workspace's: say `workspace = true`"));
     }
     let allowed = if name == TESTKIT {
