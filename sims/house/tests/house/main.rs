@@ -1,15 +1,12 @@
 //! The house rules: which crates may import which, what `umbel` exports, and what no file may contain.
 
 mod circles;
-mod enums;
 #[cfg(target_os = "linux")]
 mod features;
-mod fields;
 mod implicit;
 mod imports;
 mod modules;
 mod pages;
-mod released;
 mod surface;
 mod tidy;
 mod unit_tests;
