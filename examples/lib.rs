@@ -16,7 +16,6 @@
 //! | `bank.rs` | a bank on three nodes, tested by simulation: the bug that it finds, and the fix |
 //! | `services.rs` | a service called from another node, with a bounded queue, a fallback and a breaker |
 //! | `judge.rs` | a judge for programming exercises on three nodes, which runs untrusted code |
-//! | `ractor_cluster.rs` | a program written for ractor_cluster on Umbel's links; it continues after its peer is killed |
 //!
 //! The tests in `tests/programs.rs` run these programs and check their output.
 

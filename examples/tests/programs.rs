@@ -117,16 +117,6 @@ async fn harbour_restarts_a_pilot_and_avoids_one_that_fails_its_health_check() {
 }
 
 #[tokio::test]
-async fn ractor_cluster_continues_after_its_peer_is_killed() {
-    let printed = run("ractor_cluster").await;
-    for line in
-        ["made soup and bread", "the pending call: ", "made rice and peas", "counter closed"]
-    {
-        assert!(printed.contains(line), "{line:?} is not in\n{printed}");
-    }
-}
-
-#[tokio::test]
 async fn services_reject_when_full_fall_back_when_down_and_recover() {
     let printed = run("services").await;
     for line in [

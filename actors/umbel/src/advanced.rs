@@ -11,7 +11,7 @@
 //! | run durable actors or modules without an `App` | [`durable::Durables`], [`modules::Runtime`] |
 //! | write a store or a transport | [`durable::store`], [`cluster::transport`] |
 //! | send traces to OpenTelemetry without an `App` | [`telemetry`] |
-//! | keep actors that were written for ractor | [`actors::ractor`], [`ractor_cluster`] |
+//! | keep actors that were written for ractor | [`actors::ractor`], and the package `umbel-ractor-cluster` |
 //!
 //! Supervisors are actors of ractor. A program can implement its trait `Actor` too, and start such an actor by
 //! [`System::spawn`](crate::System::spawn). Its messages derive [`Message`](crate::Message), because Umbel switches on ractor's
@@ -87,9 +87,6 @@ pub use umbel_modules as modules;
 #[cfg(feature = "ownership")]
 #[doc(inline)]
 pub use umbel_ownership as ownership;
-#[cfg(feature = "ractor-cluster")]
-#[doc(inline)]
-pub use umbel_ractor_cluster as ractor_cluster;
 #[cfg(feature = "services")]
 #[doc(inline)]
 pub use umbel_services as services;

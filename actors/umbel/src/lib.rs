@@ -189,7 +189,6 @@
 //! | `code` | untrusted JavaScript, TypeScript and Python in isolated processes, on Linux |
 //! | `sandboxes` | sandboxes for untrusted programs, with warm pools and hibernation, on Linux |
 //! | `telemetry` | traces for OpenTelemetry |
-//! | `ractor-cluster` | programs written for ractor_cluster, on the links of nodes |
 //! | `agents` | agents with tools, budgets, policies and an audit trail |
 //! | `models`, `model-server` | a client for OpenAI-compatible servers; a scripted server for tests |
 //! | `providers` | clients for the own APIs of Anthropic, Gemini and OpenAI |
@@ -213,7 +212,6 @@
         feature = "hosting",
         feature = "http",
         feature = "ownership",
-        feature = "ractor-cluster",
         feature = "sandboxes",
         feature = "telemetry",
     )),
@@ -286,9 +284,6 @@ pub use self::advanced::actors::{
 #[cfg(feature = "hosting")]
 #[doc(hidden)]
 pub use self::advanced::hosting;
-#[cfg(feature = "ractor-cluster")]
-#[doc(hidden)]
-pub use self::advanced::ractor_cluster;
 #[cfg(feature = "telemetry")]
 #[doc(hidden)]
 pub use self::advanced::telemetry;

@@ -9,7 +9,7 @@
 //! ```no_run
 //! use umbel::Node;
 //! use umbel::ractor::{Actor, ActorProcessingErr, ActorRef, pg};
-//! use umbel::ractor_cluster::RactorCluster;
+//! use umbel_ractor_cluster::RactorCluster;
 //!
 //! struct Printer;
 //!

@@ -2,6 +2,7 @@
 #![cfg(unix)]
 
 mod endings;
+mod example;
 mod hostile;
 mod processes;
 mod program;

@@ -141,9 +141,7 @@ fn check_dependency(
     // name. All of that is in the root manifest, which is checked as well.
     // These are mostly dependencies of dependencies.
     let only_adds_features = member.name == FEATURES;
-    // The limit that ractor_cluster needs must not reach the programs without it.
-    let has_own_limit = folder == "cluster/ractor" && name == "ractor";
-    if !inherits(Some(dependency)) && !only_adds_features && !has_own_limit {
+    if !inherits(Some(dependency)) && !only_adds_features {
         violations.push(format!("{folder}: {name} is not the workspace's: say `workspace = true`"));
     }
     let allowed = if name == TESTKIT {
