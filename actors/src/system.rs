@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use ractor::{ActorCell, SpawnErr};
-use rand::RngCore;
+use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use umbel_supervision::{StartError, Supervisor, SupervisorRef};

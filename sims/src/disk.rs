@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rand::RngCore;
+use rand::Rng;
 use umbel_actors::storage::StoragePath;
 
 mod content;
@@ -137,7 +137,7 @@ impl Disk {
     /// lost or torn at random, independently of the others. Changes of names are kept or undone at
     /// random as well, but no change survives an earlier one that it builds upon, because file
     /// systems order those.
-    pub fn power_loss(&self, chance: &mut impl RngCore) -> Losses {
+    pub fn power_loss(&self, chance: &mut impl Rng) -> Losses {
         let mut state = self.0.lock();
         let mut losses = Losses::default();
         state.names.power_loss(chance, &mut losses);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use parking_lot::{Mutex, RwLock};
 use ractor::ActorRuntime;
 use rand::rngs::StdRng;
-use rand::{SeedableRng, TryRngCore};
+use rand::{SeedableRng, TryRng};
 use tokio::sync::watch;
 
 use super::root::{EndEvents, Root};
@@ -112,7 +112,7 @@ impl SystemBuilder {
             Some(seed) => StdRng::seed_from_u64(seed),
             None => {
                 let mut seed = [0; 32];
-                rand::rngs::OsRng
+                rand::rngs::SysRng
                     .try_fill_bytes(&mut seed)
                     .expect("the operating system provides randomness; set a seed if it does not");
                 StdRng::from_seed(seed)

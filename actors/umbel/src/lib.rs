@@ -200,7 +200,7 @@
 //! The examples in this documentation need `umbel` with the features of the modules that they name. A program that
 //! derives `Serialize`, `Deserialize` or `JsonSchema` also depends on `serde` or `schemars`, because those derives
 //! refer to their own crates. Other crates whose types Umbel takes or returns are exported in the versions that it
-//! uses, for example [`tokio`], `http::axum`, `services::serde_json` and `database::sqlx`.
+//! uses, for example [`tokio`], [`metrics`], `http::axum`, `services::serde_json` and `database::sqlx`.
 
 // The front page links to the modules of all features.
 #![cfg_attr(
@@ -262,6 +262,7 @@ pub use self::advanced::cluster::Node;
 #[cfg(feature = "app")]
 #[doc(inline)]
 pub use self::app::App;
+pub use metrics;
 pub use tokio;
 #[doc(inline)]
 pub use umbel_actors::live;

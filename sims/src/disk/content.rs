@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use rand::RngCore;
+use rand::Rng;
 
 use super::{FailedSync, Losses};
 
@@ -111,7 +111,7 @@ impl Content {
         std::mem::take(&mut self.dirty)
     }
 
-    pub(super) fn power_loss(&mut self, chance: &mut impl RngCore, losses: &mut Losses) {
+    pub(super) fn power_loss(&mut self, chance: &mut impl Rng, losses: &mut Losses) {
         for change in self.take_dirty() {
             let fate = chance.next_u64() % 4;
             match (fate, &change) {
@@ -147,7 +147,7 @@ impl Content {
 }
 
 /// Writes some of the sectors: the first ones, or any.
-fn tear(to: &mut Vec<u8>, offset: usize, bytes: &[u8], chance: &mut impl RngCore) {
+fn tear(to: &mut Vec<u8>, offset: usize, bytes: &[u8], chance: &mut impl Rng) {
     let sectors = sectors(offset, bytes.len());
     let in_order = chance.next_u64().is_multiple_of(2);
     let first = chance.next_u64() % (sectors.len() as u64 + 1);
@@ -172,23 +172,30 @@ fn sectors(offset: usize, length: usize) -> Vec<(usize, usize)> {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
+    use rand::TryRng;
+
     use super::*;
     use crate::chance::Chance;
 
     /// The generator of a run, for functions that take one of `rand`.
     struct Seeded(Chance);
 
-    impl RngCore for Seeded {
-        fn next_u32(&mut self) -> u32 {
-            self.next_u64() as u32
+    impl TryRng for Seeded {
+        type Error = Infallible;
+
+        fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+            Ok(self.0.next() as u32)
         }
 
-        fn next_u64(&mut self) -> u64 {
-            self.0.next()
+        fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+            Ok(self.0.next())
         }
 
-        fn fill_bytes(&mut self, bytes: &mut [u8]) {
-            bytes.fill_with(|| self.next_u64() as u8);
+        fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+            bytes.fill_with(|| self.0.next() as u8);
+            Ok(())
         }
     }
 

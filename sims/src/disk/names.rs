@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rand::RngCore;
+use rand::Rng;
 use umbel_actors::storage::{Entry, Mismatch, StorageError, StoragePath};
 
 use super::Losses;
@@ -219,7 +219,7 @@ impl Names {
         self.pending = rest;
     }
 
-    pub(super) fn power_loss(&mut self, chance: &mut impl RngCore, losses: &mut Losses) {
+    pub(super) fn power_loss(&mut self, chance: &mut impl Rng, losses: &mut Losses) {
         let mut lost: Vec<Change> = Vec::new();
         for change in std::mem::take(&mut self.pending) {
             if chance.next_u64().is_multiple_of(2)

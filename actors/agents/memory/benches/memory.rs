@@ -11,7 +11,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 use umbel_agents::*;
 use umbel_database::Database;

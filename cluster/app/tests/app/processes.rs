@@ -44,6 +44,11 @@ impl Module for Stuck {
     }
 }
 
+async fn hello() -> &'static str {
+    umbel::metrics::counter!("shop_visits").increment(1);
+    "hello"
+}
+
 /// Runs the application instead of the test, if this is the process that the test has started.
 async fn be_the_child() {
     let Ok(program) = std::env::var(PROGRAM) else { return };
@@ -101,7 +106,7 @@ async fn be_the_child() {
         }
         _ => {
             app.setting("http.deadline", "1m")
-                .routes(Router::new().route("/", get("hello")))
+                .routes(Router::new().route("/", get(hello)))
                 .run()
                 .await
         }
@@ -252,7 +257,8 @@ async fn variables_complete_the_file_and_traces_are_exported_before_the_exit() {
         reqwest::Client::builder().no_proxy().tls_certs_only([]).timeout(PATIENCE).build().unwrap();
     let get = async |url: String| client.get(url).send().await.unwrap().text().await.unwrap();
     assert_eq!(get(format!("http://127.0.0.1:{port}")).await, "hello");
-    assert!(get(format!("{probes}/metrics")).await.contains("umbel_http"));
+    let metrics = get(format!("{probes}/metrics")).await;
+    assert!(metrics.contains("umbel_http") && metrics.contains("shop_visits 1"), "{metrics}");
     assert_eq!(process.status_after(Signal::TERM).await, Some(0));
     assert!(collector.spans().iter().any(|span| span.name.starts_with("GET")));
     assert!(folder.path().join("variable.db").exists());

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use umbel_actors::storage::{Journal, JournalError, JournalOptions, StorageError, StoragePath};
 use umbel_sims::Disk;
 use umbel_sims::FailedSync;

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use umbel_agents::*;
 use umbel_database::Database;
 use umbel_database::sqlx::{Executor, query_as};

@@ -1,7 +1,7 @@
 //! The search by words in a large space.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use umbel_agents::{Note, Recall};
 use umbel_database::Database;
 use umbel_database::sqlx::query_scalar;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use umbel::durable::store::{
     Commit, EventRow, Fence, Forgotten, Mail, NEVER, NewReceipt, Posted, Read, Receipt, State,
     Waiting, shard_of,

@@ -435,7 +435,7 @@ pub(super) const TABLE: &[Member] = &[
             "umbel-telemetry",
         ],
         ours_in_tests: &[],
-        others: Some(&["tokio"]),
+        others: Some(&["metrics", "tokio"]),
     },
     Member {
         name: "umbel-cli",
