@@ -30,7 +30,7 @@ use std::{
 };
 
 pub use rand;
-use rand::{SeedableRng, rngs::StdRng};
+use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use self::{child::Awaited, group_restart::GroupRestart, window::Window};
 pub use self::{
@@ -77,7 +77,7 @@ pub struct Engine {
     exempt: Option<ChildId>,
     mode: Mode,
     group_restart: Option<GroupRestart>,
-    rng: StdRng,
+    rng: Xoshiro256PlusPlus,
     next_id: u64,
     /// The exits of children during the first start. They are processed after it, as in OTP.
     early_exits: VecDeque<(ChildId, ChildExit)>,
@@ -107,7 +107,7 @@ impl Engine {
             exempt: None,
             mode: Mode::New,
             group_restart: None,
-            rng: StdRng::seed_from_u64(config.seed),
+            rng: Xoshiro256PlusPlus::seed_from_u64(config.seed),
             next_id: 0,
             early_exits: VecDeque::new(),
             out: Vec::new(),
