@@ -23,6 +23,9 @@ use super::{DecodeError, EncodeError, Limits, pass};
 const TWO_NAMES: &str = "its names would be read as other ones; give each field and each variant one name \
     for writing and reading";
 
+const TWO_FORMS: &str = "no form restores all its parts; check the types in it that write less for people than \
+    for machines, or the reverse";
+
 /// A state for [`decode_state`].
 #[derive(Debug)]
 pub struct EncodedState {
@@ -64,19 +67,22 @@ pub fn encode_state<T: Serialize + DeserializeOwned>(
     bytes_max: usize,
 ) -> Result<EncodedState, EncodeError> {
     // States need not implement `PartialEq`. The limit only bounds the memory.
-    let digest_of = |value: &T| {
-        let bytes = pass::trial(|| Dialect::Compact.write(value, bytes_max.saturating_mul(2)))?;
+    let digest_in = |dialect: Dialect, value: &T| {
+        let bytes = pass::trial(|| dialect.write(value, bytes_max.saturating_mul(2)))?;
         digest::of(tokens(&bytes.ok()?)?)
     };
-    let original = digest_of(state);
-    let is_equal = |copy: &T| original.is_some() && digest_of(copy) == original;
+    let original = digest_in(Dialect::Compact, state);
+    let is_equal = |copy: &T| original.is_some() && digest_in(Dialect::Compact, copy) == original;
     let progress =
         |attempt: &Result<Attempt<T>, _>| attempt.as_ref().ok().map(|it| it.copy.is_some());
     let mut best = None;
     for dialect in [Dialect::Explicit, Dialect::Plain, Dialect::Compact] {
         match Attempt::new(state, dialect, bytes_max) {
             Ok(Attempt { bytes, copy: Some(copy), .. }) if is_equal(&copy) => {
-                return Ok(EncodedState { bytes, doubt: None });
+                // A comparison in the compact form cannot show what that form leaves out.
+                let has_lost = dialect == Dialect::Compact
+                    && digest_in(Dialect::Explicit, &copy) != digest_in(Dialect::Explicit, state);
+                return Ok(EncodedState { bytes, doubt: has_lost.then(|| TWO_FORMS.to_owned()) });
             }
             attempt if best.as_ref().is_none_or(|best| progress(&attempt) > progress(best)) => {
                 best = Some(attempt);
@@ -98,7 +104,11 @@ pub fn encode_state<T: Serialize + DeserializeOwned>(
             doubt.get_or_insert_with(|| TWO_NAMES.to_owned());
         }
     }
-    let doubt = doubt.or_else(|| check_value(state).err().map(|why| why.to_string()));
+    let mut doubt = doubt.or_else(|| check_value(state).err().map(|why| why.to_string()));
+    // The copy differs from the state. If it writes the same bytes, the form has lost a part, and not the type.
+    if doubt.is_none() && attempt.is_repeated() && is_equal(state) {
+        doubt = Some(TWO_FORMS.to_owned());
+    }
     Ok(EncodedState { bytes: attempt.bytes, doubt })
 }
 
@@ -157,6 +167,13 @@ impl<T: Serialize + DeserializeOwned> Attempt<T> {
             contained::run(|| decode_names(input)).ok()?.ok()
         });
         Ok(Self { dialect, bytes, copy, structs: structs.into_inner() })
+    }
+
+    /// Returns whether the copy writes the value that it was read from.
+    fn is_repeated(&self) -> bool {
+        let digest_of = |bytes: &[u8]| digest::of(tokens(bytes)?);
+        let again = self.copy.as_ref().and_then(|it| self.dialect.write(it, usize::MAX).ok());
+        again.is_some_and(|again| digest_of(&again) == digest_of(&self.bytes))
     }
 
     /// Fails if the copy differs because a field has two names. Returns a text if that is only possible.

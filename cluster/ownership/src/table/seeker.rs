@@ -72,7 +72,7 @@ mod tests {
             for round in 0..4 {
                 if round != 1 {
                     let leads = Some(LeaderEpoch { group: 7, number: 1 });
-                    let status = Status { leads, ..Status::default() }.into();
+                    let status = Status { leads, ..Status::default() };
                     let found =
                         Relayed::From("leader".parse().unwrap(), Packet::Found { round, status });
                     links.heard(&relay, [vec![OF_RELAY], encode(&found)].concat());

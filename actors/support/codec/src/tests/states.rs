@@ -159,7 +159,7 @@ fn an_untagged_enum_keeps_variants_that_json_would_confuse() {
 }
 
 #[test]
-fn a_type_with_two_forms_travels_in_the_one_that_keeps_it() {
+fn a_type_with_two_forms_travels_in_the_one_that_keeps_it_or_with_a_doubt() {
     /// Its form for people has only whole seconds.
     #[derive(Debug, PartialEq)]
     struct Millis(u64);
@@ -180,7 +180,16 @@ fn a_type_with_two_forms_travels_in_the_one_that_keeps_it() {
 
     arrives((Millis(1500), IpAddr::from(Ipv6Addr::LOCALHOST)));
     // Only the form for people has the scope.
-    arrives(SocketAddrV6::new(Ipv6Addr::LOCALHOST, 1, 0, 2));
+    let scoped = SocketAddrV6::new(Ipv6Addr::LOCALHOST, 1, 0, 2);
+    arrives(scoped);
+
+    // No form keeps both parts of these states, so they must not move without a doubt.
+    assert!(doubted(&(Millis(1500), scoped)).1.contains("no form restores"));
+    states! {
+        #[serde(tag = "type")] enum Peer { At { address: IpAddr } }
+    }
+    let peer = Peer::At { address: Ipv6Addr::LOCALHOST.into() };
+    assert!(doubted(&(Millis(1500), peer)).1.contains("no form restores"));
 }
 
 #[test]
