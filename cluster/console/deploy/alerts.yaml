@@ -203,10 +203,6 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations: { summary: "A node of {{ $labels.job }} has another database than the rest", command: umbel why other_database }
-      - alert: UmbelOldFormat
-        expr: max by (job) (umbel_attention{rule="old_format"}) > 0
-        labels: { severity: warning }
-        annotations: { summary: "{{ $labels.job }} refuses a node that lacks the format of its ownership table", command: umbel why old_format }
       - alert: UmbelVoterMissing
         expr: max by (job) (umbel_attention{rule="voter_missing"}) > 0
         for: 10m

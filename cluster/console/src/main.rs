@@ -113,13 +113,6 @@ Examples:
 The leader of the voters makes each change, if its program allows `Permission::Voters`. A recovery needs
 no running node, and refuses a directory that one uses.";
 
-const FORMAT_HELP: &str = "\
-Examples:
-  umbel format                              the format of the table, and the nodes that lack the newest one
-  umbel format raise 2                      all nodes are upgraded, and none will go back
-
-The leader raises the format, if its program allows `Permission::Format`. That cannot be undone.";
-
 const DURABLE_HELP: &str = "\
 Examples:
   umbel durable                             the kinds, their dead letters, oldest due mail and projections
@@ -166,9 +159,6 @@ enum Command {
     /// List the voters; remove or replace one, hand over the lead, or recover from one disk
     #[command(after_help = VOTERS_HELP)]
     Voters(voters::VotersArgs),
-    /// Show the format of the ownership table, or raise it after an upgrade
-    #[command(after_help = FORMAT_HELP)]
-    Format(umbel_screens::FormatTool),
     /// List, inspect, pause and purge durable actors; handle dead letters; copy a store
     #[command(after_help = DURABLE_HELP)]
     Durable(durable::DurableArgs),
@@ -221,7 +211,6 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Node(_) => {}
         Command::Tool(_)
         | Command::EntityTool(_)
-        | Command::Format(_)
         | Command::Durable(_)
         | Command::Approvals(_)
         | Command::Completions { .. }
@@ -243,9 +232,6 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
                 Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
             }
             Command::EntityTool(tool) => {
-                Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
-            }
-            Command::Format(tool) => {
                 Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
             }
             Command::Durable(args) => durable::run(args).await.map(done),

@@ -91,8 +91,7 @@ impl Observer {
                     }
                 }
             }
-            _ if Steering::of(request).is_some() => match self.find_leader(request, &peering).await
-            {
+            _ if Steering::of(request).is_some() => match self.find_leader(&peering).await {
                 Ok(leader) => leader,
                 Err(why) => return Data::refusal(why),
             },
@@ -110,7 +109,7 @@ impl Observer {
             },
             _ => {
                 return Data::refusal(
-                    "`change` must be leave, restart, reload, retry, discard, pause_mail, resume_mail, cancel_mail, purge, grant, refuse or raise_format, or a change of the voters or of balancing",
+                    "`change` must be leave, restart, reload, retry, discard, pause_mail, resume_mail, cancel_mail, purge, grant or refuse, or a change of the voters or of balancing",
                 );
             }
         };
@@ -206,21 +205,8 @@ impl Observer {
         );
         outcome(match tokio::time::timeout(CHANGE_WITHIN, result).await {
             Ok(Ok(result)) => result,
-            _ => {
-                Err(in_doubt(request, "the change has not finished; follow it with `umbel watch`"))
-            }
+            _ => Err("the change has not finished; follow it with `umbel watch`".to_owned()),
         })
-    }
-}
-
-/// Returns the error of a request whose outcome is unknown.
-pub(crate) fn in_doubt(request: &Request, why: &str) -> String {
-    match Steering::of(request) {
-        Some(Steering::RaiseFormat(_)) => format!(
-            "{why}; even if the format stays, an older release may no longer open the journals of the voters: \
-             repeat the raise, and start no older node"
-        ),
-        _ => why.to_owned(),
     }
 }
 

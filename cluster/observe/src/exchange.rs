@@ -13,7 +13,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use umbel_protocol::NodeId;
 
-use crate::change::in_doubt;
 use crate::observer::Observer;
 use crate::schema::{ANSWER_BYTES_MAX, Data, Request};
 
@@ -127,10 +126,10 @@ impl Observer {
         }
         match tokio::time::timeout(within, answer).await {
             Ok(Ok(text)) => Data::unpack(peer.name.as_str(), &text),
-            Ok(Err(_)) => Data::refusal(in_doubt(&request, "its link ended before it answered")),
+            Ok(Err(_)) => Data::refusal("its link ended before it answered"),
             Err(_) => {
                 let why = format!("no answer within {} s", within.as_secs());
-                Data { has_timed_out: true, ..Data::refusal(in_doubt(&request, &why)) }
+                Data { has_timed_out: true, ..Data::refusal(why) }
             }
         }
     }

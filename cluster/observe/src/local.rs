@@ -51,7 +51,6 @@ impl Observer {
             "events" => self.events(request, request.rows_max()),
             "history" => self.history(request),
             "voters" => self.voters(),
-            "format" => Data { format: self.voters().format, ..Data::default() },
             "entities" => self.entities(request),
             "durable" => self.durable(&request.name),
             "approvals" => self.approvals(request).await,

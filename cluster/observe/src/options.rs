@@ -39,8 +39,6 @@ pub enum Permission {
     /// `umbel approvals`: the node shows the calls of its agents that wait for a person, with their
     /// arguments, and grants or refuses them.
     Approvals,
-    /// `umbel format raise`: the node raises the format of the ownership table, which cannot be undone.
-    Format,
     /// `umbel durable inspect`: the node also shows the states of durable actors.
     States,
     /// `umbel durable pause`, `resume`, `cancel` and `purge`: the node stops and deletes the mail and the data of durable actors.
@@ -87,7 +85,6 @@ impl Permission {
             Self::DeadLetters => "dead_letters",
             Self::Messages => "messages",
             Self::Approvals => "approvals",
-            Self::Format => "format",
             Self::States => "states",
             Self::Durable => "durable",
         }

@@ -15,7 +15,7 @@ pub use self::steering::Steering;
 pub(crate) use self::tracker::Tracker;
 use crate::collect::sort;
 use crate::observer::Observer;
-use crate::schema::{Data, Entities, Finding, Request, TableFormat, Voter};
+use crate::schema::{Data, Entities, Finding, Request, Voter};
 use crate::text::clean;
 
 /// The ownership of the observed node.
@@ -45,8 +45,6 @@ pub struct OwnershipReading {
     pub rival: Option<RivalReading>,
     /// The node's own journal, if it has one that works.
     pub journal: Option<JournalReading>,
-    /// The format of the table, once the node has a copy.
-    pub format: Option<TableFormat>,
     /// Whether an operator has paused the moves for balance.
     pub is_balancing_paused: bool,
     /// Number of names and shards that move from or to the node.
@@ -99,11 +97,6 @@ impl Observer {
     /// Reads the ownership, and makes the texts of its users safe to print.
     fn read_ownership(&self) -> Option<OwnershipReading> {
         let mut reading = self.ownership()?.read();
-        let leads = reading.is_led_by(&self.me);
-        if let Some(format) = &mut reading.format {
-            format.seen_by.clone_from(&self.me);
-            format.is_of_leader = leads;
-        }
         for voter in &mut reading.voters {
             voter.seen_by.clone_from(&self.me);
         }
@@ -128,17 +121,15 @@ impl Observer {
 
     /// Returns this node's account of the voters.
     pub(crate) fn voters(&self) -> Data {
-        let Some(OwnershipReading { mut voters, journal, format, is_balancing_paused, .. }) =
-            self.read_ownership()
-        else {
-            return Data::default();
-        };
+        let Some(reading) = self.read_ownership() else { return Data::default() };
+        let leader = reading.is_led_by(&self.me).then(|| self.me.clone());
+        let OwnershipReading { mut voters, journal, is_balancing_paused, .. } = reading;
         if let (Some(own), Some(journal)) =
             (voters.iter_mut().find(|it| it.node == self.me), journal)
         {
             (own.log_bytes, own.sync_ms) = (Some(journal.bytes), self.state.lock().tracker.sync_ms);
         }
-        Data { voters, format, is_balancing_paused, ..Data::default() }
+        Data { voters, leader, is_balancing_paused, ..Data::default() }
     }
 
     /// Returns this node's entities of the types that a request names.

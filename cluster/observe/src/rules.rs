@@ -27,7 +27,7 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 pub(crate) const COUNTED_MAX: usize = 100;
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 53] = [
+pub(crate) const NAMES: [&str; 52] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -62,7 +62,6 @@ pub(crate) const NAMES: [&str; 53] = [
     "no_holder",
     "cannot_serve",
     "log_went_back",
-    "old_format",
     "other_database",
     "database_unchecked",
     "second_quorum",

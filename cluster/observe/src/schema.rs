@@ -18,7 +18,7 @@ pub use self::data::Data;
 pub use self::durable::{
     DeadPage, DurableActor, DurableKind, DurableNode, KeyPage, Projection, StoredLetter,
 };
-pub use self::ownership::{Entities, HotKey, TableFormat, Voter};
+pub use self::ownership::{Entities, HotKey, Voter};
 pub use self::request::Request;
 pub use self::rows::{
     Actor, Child, Event, Figures, Finding, Heard, Instance, Item, Kind, Letter, Link, Member,

@@ -26,6 +26,6 @@ pub use client::{Client, Stop};
 pub use dashboard::Dashboard;
 pub use durable::DurableTool;
 pub use ledger::{Ledger, LedgerRow, dollars};
-pub use steering::{EntityTool, FormatTool, VoterChange, VoterList};
+pub use steering::{EntityTool, VoterChange, VoterList};
 pub use tool::Tool;
 pub use top::{has_terminal, top};

@@ -24,7 +24,7 @@ pub(crate) const TEXT_BYTES_MAX: usize = 8 << 10;
 /// Returns the view of the navigation to which a kind of request belongs.
 pub(crate) fn view_of(kind: &str) -> &str {
     match kind {
-        "entities" | "voters" | "format" => "owned",
+        "entities" | "voters" => "owned",
         "dead" | "keys" | "inspect" => "durable",
         _ => kind,
     }

@@ -1,4 +1,4 @@
-//! The commands for entities, voters, balancing and the format.
+//! The commands for entities, voters and balancing.
 
 use std::path::PathBuf;
 
@@ -77,27 +77,6 @@ pub struct VoterList {
     target: Target,
 }
 
-/// The command for the format of the ownership table.
-#[derive(Args, Debug)]
-#[command(args_conflicts_with_subcommands = true)]
-pub struct FormatTool {
-    #[command(subcommand)]
-    change: Option<FormatChange>,
-    #[command(flatten)]
-    target: Target,
-}
-
-#[derive(Debug, Subcommand)]
-enum FormatChange {
-    /// Raise the format for good, so that no release without it can join
-    Raise {
-        /// The new format, which also confirms the change
-        number: u8,
-        #[command(flatten)]
-        consent: Consent,
-    },
-}
-
 /// The options of a change, without its target.
 #[derive(Args, Debug)]
 pub struct Consent {
@@ -129,17 +108,6 @@ impl VoterList {
     /// Runs the command, as [`Tool::run`](crate::Tool::run) does.
     pub fn run(self, directories: Vec<PathBuf>) -> Running {
         show(Request::get("voters"), self.target, directories)
-    }
-}
-
-impl FormatTool {
-    /// Runs the command, as [`Tool::run`](crate::Tool::run) does.
-    pub fn run(self, directories: Vec<PathBuf>) -> Running {
-        let Some(FormatChange::Raise { number, consent }) = self.change else {
-            return show(Request::get("format"), self.target, directories);
-        };
-        let aim = format!("shut out all releases without format {number} for good");
-        consent.change(Request::change("raise_format", &number.to_string()), aim, directories)
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) fn screen(request: &Request, answer: &Answer) -> Screen {
         "why" if !request.name.is_empty() => why::why(request, answer),
         "status" | "why" => why::status(data),
         "tree" => tree::trees(request, data),
-        "owned" | "entities" | "voters" | "format" => ownership::screen(request, answer),
+        "owned" | "entities" | "voters" => ownership::screen(request, answer),
         "durable" => durable::screen(request, answer),
         "approvals" => approvals::screen(request, answer),
         "keys" => keys::list(request, answer),

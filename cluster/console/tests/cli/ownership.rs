@@ -226,22 +226,3 @@ fn a_hot_key_is_shown_as_text_in_every_view_of_its_entities() {
     until_text(&["false"], || owned.is_balancing_paused().to_string());
     cluster.until("voters lead b --yes b", &["2: ", "does not allow \"voters\""]);
 }
-
-#[test]
-fn the_format_is_shown_and_is_raised_only_when_all_nodes_have_it() {
-    let cluster = Cluster::new(Permission::Format);
-    let older = cluster.runtime.block_on(cluster.node("d", Observe::new()));
-    let builder = Ownership::builder(&older).voters(["a", "b", "c"]).format_max(1);
-    let joined = cluster.runtime.spawn(builder.start_within(DEADLINE).start());
-    let _nodes = cluster.start(&["a", "b", "c"]);
-    cluster.runtime.block_on(joined).unwrap().unwrap();
-    cluster.until("format", &["0: The ownership table has format 1 in shop.", "missing on d."]);
-    cluster.until("format raise 2", &["2: ", "confirm with --yes 2"]);
-    cluster.until("format raise 3 --yes 3", &["2: ", "no format 3"]);
-    cluster.until("format raise 2 --yes 2", &["2: ", "missing on d: upgrade"]);
-
-    cluster.runtime.block_on(older.leave(DEADLINE));
-    cluster.until("format", &["format 1", "umbel format raise 2"]);
-    cluster.until("format raise 2 --yes 2", &["0: Only nodes with format 2"]);
-    cluster.until("format --json", &[r#""format":{"number":2,"newest":2,"lacking":[]"#]);
-}

@@ -31,9 +31,6 @@ pub(super) fn export(me: &str, before: &Sample, after: &Sample) {
 
     gauge!("umbel_moves_in_progress").set(new.moves as f64);
     gauge!("umbel_balancing_paused").set(u8::from(new.is_balancing_paused));
-    if let Some(format) = &new.format {
-        gauge!("umbel_ownership_format").set(format.number);
-    }
     let none = Entities::default();
     for it in &new.entities {
         entities(old.entities.iter().find(|other| other.name == it.name).unwrap_or(&none), it);

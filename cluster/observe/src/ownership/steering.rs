@@ -1,4 +1,4 @@
-//! The changes of the voters, of balancing and of the format. The leader allows and makes them.
+//! The changes of the voters and of balancing. The leader allows and makes them.
 
 use futures_util::future::BoxFuture;
 
@@ -8,7 +8,7 @@ use crate::options::Permission;
 use crate::schema::Request;
 use crate::text::{clean, list};
 
-/// A change of the voters, of balancing or of the format.
+/// A change of the voters or of balancing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Steering {
     /// Takes the vote away from a node, and keeps the node out.
@@ -23,8 +23,6 @@ pub enum Steering {
     PauseBalancing,
     /// Ends that pause.
     ResumeBalancing,
-    /// Raises the format of the table to this one.
-    RaiseFormat(u8),
 }
 
 impl Steering {
@@ -38,7 +36,6 @@ impl Steering {
             "lead" => Self::Lead(name),
             "pause_balancing" => Self::PauseBalancing,
             "resume_balancing" => Self::ResumeBalancing,
-            "raise_format" => Self::RaiseFormat(name.parse().ok()?),
             _ => return None,
         })
     }
@@ -46,7 +43,6 @@ impl Steering {
     pub(crate) fn permission(&self) -> Permission {
         match self {
             Self::PauseBalancing | Self::ResumeBalancing => Permission::Balancing,
-            Self::RaiseFormat(_) => Permission::Format,
             _ => Permission::Voters,
         }
     }
@@ -60,7 +56,6 @@ impl Steering {
             Self::Lead(_) => "lead".to_owned(),
             Self::PauseBalancing => "pause".to_owned(),
             Self::ResumeBalancing => "resume".to_owned(),
-            Self::RaiseFormat(_) => "become the format of the ownership table".to_owned(),
         }
     }
 
@@ -75,29 +70,19 @@ impl Steering {
                 "Balancing is paused until `umbel balancing resume`.".to_owned()
             }
             Self::ResumeBalancing => "Balancing is resumed.".to_owned(),
-            Self::RaiseFormat(format) => {
-                format!("Only nodes with format {format} can join the ownership.")
-            }
         })
     }
 }
 
 impl Observer {
     /// Returns the node that makes a change, which is the leader, or the reason why no change can be made.
-    pub(crate) async fn find_leader(
-        &self,
-        request: &Request,
-        peering: &Peering,
-    ) -> Result<String, String> {
+    pub(crate) async fn find_leader(&self, peering: &Peering) -> Result<String, String> {
         let (found, missing) = self.gather(&Request::get("voters"), peering).await;
         let leaders: Vec<_> =
             found.voters.iter().filter(|it| it.role == "leader").map(|it| &*it.node).collect();
-        // A shared log has a leader and no voters. Any node can refuse a raise that a node is too old for.
-        if let Some(format) = found.format.as_ref().filter(|_| leaders.len() <= 1)
-            && ((request.change == "raise_format" && !format.lacking.is_empty())
-                || (format.is_of_leader && found.voters.is_empty()))
-        {
-            return Ok(format.seen_by.clone());
+        // A shared log has a leader and no voters.
+        if let Some(leader) = found.leader.as_ref().filter(|_| found.voters.is_empty()) {
+            return Ok(leader.clone());
         }
         let why = match leaders[..] {
             [leader] => match missing.iter().find(|it| it.node == leader) {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     ANSWER_BYTES_MAX, Actor, Child, DeadPage, DurableActor, DurableKind, Entities, Event, Figures,
     Finding, Instance, Item, KeyPage, Kind, Letter, Link, Member, OpenApproval, SMALL_CLUSTER,
-    TableFormat, Topic, Voter, json,
+    Topic, Voter, json,
 };
 use crate::rules::SETTLED_MS;
 
@@ -51,9 +51,9 @@ pub struct Data {
     /// The voters and the spares, the leader first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub voters: Vec<Voter>,
-    /// The format of the ownership table. Answers on the format and on voters have it.
+    /// The node that leads the ownership, if it has answered. Answers on voters have it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub format: Option<TableFormat>,
+    pub leader: Option<String>,
     /// The entities of each type on each node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub entities: Vec<Entities>,
@@ -137,8 +137,7 @@ impl Data {
         self.letters.append(&mut other.letters);
         self.items.append(&mut other.items);
         self.voters.append(&mut other.voters);
-        let formats = other.format.into_iter().chain(self.format.take());
-        self.format = formats.max_by_key(|it| it.is_of_leader);
+        self.leader = self.leader.take().or(other.leader);
         self.entities.append(&mut other.entities);
         self.is_balancing_paused |= other.is_balancing_paused;
         self.durable.append(&mut other.durable);

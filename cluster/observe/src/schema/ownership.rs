@@ -27,25 +27,6 @@ impl Voter {
     }
 }
 
-/// The format of the ownership table.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, expecting = "an object")]
-#[non_exhaustive]
-pub struct TableFormat {
-    /// The format that the table has.
-    pub number: u8,
-    /// The newest format of the reporting node's release.
-    pub newest: u8,
-    /// The nodes that lack the newest format.
-    pub lacking: Vec<String>,
-    /// Whether the cluster is new, and will take the newest format by itself.
-    pub is_new: bool,
-    /// The node that has reported this: the leader, if it has answered and knows formats.
-    pub seen_by: String,
-    /// Whether that node leads.
-    pub is_of_leader: bool,
-}
-
 /// The entities of one type on one node. The totals count since the node declared the type.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, expecting = "an object")]

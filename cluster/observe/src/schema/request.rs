@@ -16,7 +16,7 @@ pub struct Request {
     /// One of [`Request::KINDS`].
     pub get: String,
     /// Instead of `get`: `leave`, `restart`, `reload`, `remove_voter`, `admit_voter`, `replace_voter`,
-    /// `lead`, `pause_balancing`, `resume_balancing`, `raise_format`, `retry`, `discard`, `pause_mail`,
+    /// `lead`, `pause_balancing`, `resume_balancing`, `retry`, `discard`, `pause_mail`,
     /// `resume_mail`, `cancel_mail`, `purge`, `grant` or `refuse`.
     pub change: String,
     /// The beginning of a name or path, a part of an event's text, or a change's target.
@@ -66,7 +66,7 @@ pub struct Request {
 
 impl Request {
     /// The subjects that can be requested.
-    pub const KINDS: [&str; 23] = [
+    pub const KINDS: [&str; 22] = [
         "status",
         "why",
         "cluster",
@@ -89,7 +89,6 @@ impl Request {
         "keys",
         "inspect",
         "approvals",
-        "format",
     ];
 
     /// The kinds of events.
@@ -162,8 +161,6 @@ impl Request {
             "the change needs the `key` of an actor, and `cancel_mail` also an id or all as `letter`".to_owned()
         } else if request.key.len() > 2048 || request.key.contains('\0') {
             "the key is too long, or contains the character NUL".to_owned()
-        } else if request.change == "raise_format" && request.name.parse::<u8>().is_err() {
-            "`name` must be the number of a format".to_owned()
         } else if request.letter.len() + request.page.len() > 64 {
             "the page or the id has more than 64 bytes".to_owned()
         } else if request.reason.len() > if request.change == "refuse" { 2048 } else { 0 } {

@@ -1,9 +1,9 @@
-//! The views of owned names, entities, voters and the format.
+//! The views of owned names, entities and voters.
 
 use std::cmp::Reverse;
 
-use umbel_observe::schema::{Answer, Data, Entities, Request, TableFormat};
-use umbel_observe::text::{count, list, number, size};
+use umbel_observe::schema::{Answer, Data, Entities, Request};
+use umbel_observe::text::{count, number, size};
 
 use super::tables::{items, scope};
 use super::{sum, titled};
@@ -18,12 +18,7 @@ pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
         0 => format!("No {noun}s"),
         _ => count(rows, noun),
     };
-    let advice = data.format.as_ref().map(advice).unwrap_or_default();
     let (headline, detail, sections) = match request.get.as_str() {
-        "format" => match &data.format {
-            Some(it) => (format!("The ownership table has format {}", it.number), &*advice, vec![]),
-            None => ("No node reports an ownership table".to_owned(), "", vec![]),
-        },
         "voters" => (
             amount(data.voters.iter().filter(|it| it.votes()).count() as u64, "voter"),
             if data.voters.is_empty() {
@@ -45,12 +40,11 @@ pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
         ),
         _ => (running(data), "", vec![entities(data), hottest(data)]),
     };
-    let choices =
-        [("Owned", "owned"), ("Entities", "entities"), ("Voters", "voters"), ("Format", "format")];
+    let choices = [("Owned", "owned"), ("Entities", "entities"), ("Voters", "voters")];
     let choice = |(label, kind): (&str, &str)| {
         let mut request = request.clone();
         kind.clone_into(&mut request.get);
-        if kind == "voters" || kind == "format" {
+        if kind == "voters" {
             request.name.clear();
         }
         (label.to_owned(), request)
@@ -59,22 +53,6 @@ pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
         choices: choices.map(choice).into(),
         gaps: Vec::from_iter(data.is_balancing_paused.then(|| "Balancing is paused.".to_owned())),
         ..titled(&format!("{headline}{scope}."), detail, vec![sections])
-    }
-}
-
-/// Says whether a raise is possible.
-fn advice(TableFormat { number, newest, lacking, is_new, .. }: &TableFormat) -> String {
-    if !lacking.is_empty() {
-        let nodes = list(&lacking.iter().map(String::as_str).collect::<Vec<_>>());
-        format!("Format {newest} is missing on {nodes}.")
-    } else if number >= newest {
-        "That is the newest one.".to_owned()
-    } else if *is_new {
-        format!(
-            "This new cluster takes format {newest} after its first minute, unless an older node joins."
-        )
-    } else {
-        format!("When you need no way back to an older release: `umbel format raise {newest}`")
     }
 }
 
