@@ -1,7 +1,7 @@
 //! The operator's control of the moves for balance.
 
 use tokio::time::timeout;
-use umbel_grants::{BALANCING_PAUSED, Grant, Key, Name, SessionId, Setting};
+use umbel_grants::{Grant, Key, Name, SessionId, Setting};
 
 use crate::error::OwnershipError;
 use crate::holding::shared::Shared;
@@ -68,7 +68,7 @@ impl Shared {
     pub(crate) async fn set_balancing_paused(&self, is_paused: bool) -> Result<(), OwnershipError> {
         let change = self.set(Setting::BalancingPaused(is_paused));
         let changed = timeout(self.request_timeout(), change).await;
-        let refused = |why| OwnershipError::refused(&Name::cut(BALANCING_PAUSED), why);
+        let refused = |why| OwnershipError::refused(&Name::cut("balancing"), why);
         changed.map_err(|_| OwnershipError::Unknown)?.map_err(refused)
     }
 }

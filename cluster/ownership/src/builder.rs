@@ -13,11 +13,9 @@ use umbel_actors::__private::task;
 use umbel_actors::storage::Storage;
 use umbel_cluster::__private::run_on;
 use umbel_cluster::{ExtendError, Node};
-use umbel_grants::FORMAT_MAX;
 use umbel_protocol::NodeName;
 
 use crate::error::StartError;
-use crate::format;
 use crate::holding::shared::Shared;
 use crate::leader::listening::Listening;
 use crate::leader::voter::Voter;
@@ -63,7 +61,6 @@ pub struct OwnershipBuilder {
     may_form: bool,
     starts_alone: bool,
     has_long_leave: bool,
-    format_max: u8,
     probe: Option<Box<dyn Probe>>,
 }
 
@@ -101,7 +98,6 @@ impl OwnershipBuilder {
             may_form: true,
             starts_alone: false,
             has_long_leave: false,
-            format_max: FORMAT_MAX,
             probe: None,
         }
     }
@@ -178,14 +174,6 @@ impl OwnershipBuilder {
         Self { start_within, ..self }
     }
 
-    /// Limits the [format](Ownership::format) that this node announces. Less than 1
-    /// counts as 1. Default: the newest one, 2.
-    ///
-    /// The format is not raised beyond this limit while the node is in the cluster, so an earlier release can open its data.
-    pub fn format_max(self, format: u8) -> Self {
-        Self { format_max: format.clamp(1, FORMAT_MAX), ..self }
-    }
-
     /// Lets a simulation look inside.
     #[doc(hidden)]
     pub fn probe(self, probe: impl Probe) -> Self {
@@ -226,7 +214,6 @@ impl OwnershipBuilder {
                 None => start_within / 2,
             };
             let links = Links::new(node.id().name, node.system().random());
-            links.update(|status| status.format_max = self.format_max);
             links.change(|roster| roster.checks_leaders = log.is_some());
             let handle = node.extend(links.clone()).await.map_err(|why| match why {
                 ExtendError::NameTaken(_) => StartError::AlreadyStarted,
@@ -265,18 +252,13 @@ impl OwnershipBuilder {
                 biased;
                 _ = &mut root => return Err(StartError::Stopping),
                 _ = shared.until(|_| refusal()), if shared.log.is_some() => false,
-                _ = shared.until(|state| format::too_new(&shared.links, &state.table)) => false,
                 _ = shared.until(|_| shared.defeat.get()) => false,
                 waited = timeout(start_within, wait_for_lease(&shared, may_form)) => waited.is_ok(),
             };
             if !has_lease {
                 let why = missing_voters(&shared, may_form);
-                let too_new = format::too_new(&shared.links, &shared.state.lock().table);
                 drop(started);
                 let _ = root.await;
-                if let Some(format) = too_new {
-                    return Err(StartError::Format(format));
-                }
                 let late = match shared.log.as_ref().map(Client::outage) {
                     Some(Outage::OtherLog(why)) => StartError::SharedLog(why),
                     _ => StartError::NoQuorum { waited: start_within, why },
@@ -387,7 +369,6 @@ fn missing_voters(shared: &Shared, may_form: bool) -> String {
             Some(status) if status.disk.is_none() => "has no disk that works",
             Some(status) if is_formed && !status.has_log => "has an empty disk",
             Some(_) => return None,
-            None if shared.links.refused().contains(voter) => "lacks the format of the table",
             None if shared.links.reaches(voter.as_str()) => "has not started its ownership",
             None => "is not linked",
         };

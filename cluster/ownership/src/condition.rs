@@ -130,7 +130,7 @@ pub(crate) fn awaits_links(shared: &Shared) -> bool {
             return false;
         };
         (state.table.sessions().range(..holdings.session))
-            .filter(|(_, it)| !it.is_leaving && it.kinds.iter().any(|kind| !kind.is_label()))
+            .filter(|(_, it)| !it.is_leaving && !it.kinds.is_empty())
             .map(|(id, it)| (*id, it.enrolment.node.clone()))
             .collect()
     };

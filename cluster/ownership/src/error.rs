@@ -47,11 +47,6 @@ pub enum StartError {
         /// The offset of the first record that cannot be read.
         at_bytes: u64,
     },
-    /// The cluster's table has a later format than this node.
-    #[error(
-        "the cluster's ownership table has format {0}, which this node lacks: upgrade it, or raise its `format_max`"
-    )]
-    Format(u8),
     /// The node already has an ownership.
     #[error("this node already has an ownership: clone that one")]
     AlreadyStarted,

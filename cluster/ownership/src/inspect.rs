@@ -39,7 +39,7 @@ impl Owned {
     fn visit(&self, folds_shards: bool, visit: &mut dyn FnMut(ViewRow)) {
         let linked = self.shared.node.linked();
         let table = self.shared.state.lock().table.clone();
-        for (key, row) in table.rows().iter().filter(|(key, _)| !key.is_note()) {
+        for (key, row) in table.rows().iter().filter(|(key, _)| !key.is_reserved()) {
             let holder = table.holder(key).map(|(node, _)| node);
             if holder.is_some_and(|node| linked.contains(node)) {
                 continue;
@@ -113,9 +113,6 @@ impl View for Owned {
             let (leader, _) = roster.outsiders().find(|(_, it)| it.leads.is_some())?;
             Some(other_leader(me, leader))
         }));
-        if links.leader.borrow().as_ref().is_none_or(|(leader, _)| leader.node == *me) {
-            troubles.extend(old_format(&links.refused(), self.shared.format()));
-        }
         let went_back = self.shared.log.as_ref().and_then(|log| *log.went_back.lock());
         if went_back.is_some_and(|at| at.elapsed() < SETBACK_SHOWN) {
             troubles.push(Trouble {
@@ -159,20 +156,6 @@ fn database_unchecked(me: &NodeName, kind: &str, nodes: &[&str]) -> Option<Troub
     })
 }
 
-/// Describes the nodes that lack the format of the table, if there are any.
-fn old_format(nodes: &[NodeName], format: u8) -> Option<Trouble> {
-    let names = list(&nodes.iter().map(NodeName::as_str).collect::<Vec<_>>());
-    (!nodes.is_empty()).then(|| Trouble {
-        rule: "old_format",
-        is_database_suspected: false,
-        title: format!("The ownership refuses {names}."),
-        cause: "A node of an earlier release, or with `format_max`, has started after the format of the table was raised.",
-        evidence: format!("The table has format {format}, which is missing on {names}."),
-        consequence: "Such a node does not vote, and neither runs nor reaches owned actors.",
-        next: "Upgrade it. The format cannot be lowered.",
-    })
-}
-
 /// Describes this node, if it gives way.
 fn gives_way(me: &NodeName, state: &State) -> Option<Trouble> {
     let why = state.explain_verdict()?;
@@ -207,14 +190,14 @@ fn no_quorum(me: &NodeName, outage: &Outage) -> Trouble {
             "Bring a majority of the voters back: `umbel members` shows which are down.",
         ),
         Outage::LeaderAbsent(_) => (
-            "The path to the leader has failed, and the voters are too old to relay. Or the leader \
-             has failed, and the others cannot elect a new one.",
-            "Repair the path to the leader, or upgrade the voters. If the leader is down, check \
-             the links and disks of the other voters.",
+            "The path to the leader has failed, and no other node can relay. Or the leader has \
+             failed, and the others cannot elect a new one.",
+            "Repair the path to the leader. If the leader is down, check the links and disks of \
+             the other voters.",
         ),
         Outage::NoLeader => (
             "The voters are cut off from each other, or have lost their disks. Or another voter \
-             leads, and the voters are too old to relay.",
+             leads, and no node can relay to it.",
             "Check the links and disks of the voters: run `umbel status` on one of them.",
         ),
         Outage::SharedLog(Some(_)) => (

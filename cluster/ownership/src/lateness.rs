@@ -30,13 +30,13 @@ pub(crate) fn keeps_session(shared: &Shared, session: SessionId) -> bool {
         shared.links.read(|roster| roster.leader().is_none_or(|(path, _)| path.via.is_none()));
     let table = &shared.state.lock().table;
     let takers: BTreeSet<_> = (table.sessions().iter())
-        .filter(|(id, it)| **id != session && !it.is_clerk() && !stalled.contains_key(id))
+        .filter(|(id, it)| **id != session && !stalled.contains_key(id))
         .map(|(id, _)| *id)
         .collect();
     let held = table
         .rows()
         .iter()
-        .filter(|(key, _)| !key.is_note())
+        .filter(|(key, _)| !key.is_reserved())
         .map(|(_, row)| row)
         .filter(|row| row.grant.is_some_and(|it| it.session == session));
     let movable = held.clone().filter(|row| {

@@ -35,11 +35,10 @@ use self::revocation::{FIRST_RENEWALS, revoke, revoke_stalled};
 use self::seats::Seats;
 use self::stalls::Stalls;
 use crate::clean_up::on_drop;
-use crate::format;
 use crate::holding::shared::Shared;
 use crate::log::quorum::Undecided;
-use crate::log::quorum::format::{decode, encode};
-use crate::table::compat::AUTOMATIC_FORMAT_MAX;
+use crate::log::quorum::format::decode;
+use crate::table::encoding::encode_command;
 use crate::table::links::{Call, Links};
 use crate::table::packet::{Answer, LeaderEpoch, Packet, Path, Request};
 use crate::table::replicated::Replicated;
@@ -73,17 +72,13 @@ struct Leader<'a> {
 pub(crate) async fn run(shared: &Shared, log: &Log) {
     let links = &shared.links;
     let group = shared.node.system().clock().now().as_micros() as u64;
-    let Ok((number, _)) = log.propose(encode(&Command::Lead { group })).await else { return };
+    let Ok(number) = begin(log, group).await else { return };
     let group = log.read(|table| table.grants.group()).unwrap_or(group);
     let stored_by = if let Log::Voters(_) = log { "the voters" } else { "the shared log" };
     tracing::info!(target: "umbel", node = %links.me, stored_by, "this node is the leader, which assigns actors to nodes");
     let (calls, called) = mpsc::channel(REQUESTS_MAX);
     links.receivers.write().leader = Some((group, calls));
     links.update(|status| status.group = status.group.or(Some(group)));
-    if number == 1 {
-        let is_new = format::lacking(shared, AUTOMATIC_FORMAT_MAX).is_empty();
-        links.update(|status| status.is_new = is_new);
-    }
     let _resign = on_drop(|| {
         links.update(|it| (it.leads, it.voters, it.away_seconds) = Default::default());
     });
@@ -102,8 +97,21 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
         () = leader.place(shared) => {}
         () = leader.serve(called) => {}
         () = leader.prove() => {}
-        () = format::raise_when_settled(shared) => {}
     }
+}
+
+/// Raises the table if its log has had no raise, and then begins a leader epoch. Returns the number of that epoch.
+async fn begin(log: &Log, group: u64) -> Result<u64, Undecided> {
+    if !log.read(Replicated::is_raised) {
+        log.propose(encode_command(&Command::Raise)).await?;
+    }
+    let (number, _) = log.propose(encode_command(&Command::Lead { group })).await?;
+    Ok(number)
+}
+
+/// Returns the number of the leader epoch that begins next, in a log that takes no other commands meanwhile.
+fn next_epoch(table: &Replicated) -> u64 {
+    table.grants.index() + if table.is_raised() { 1 } else { 2 }
 }
 
 impl Leader<'_> {
@@ -187,9 +195,6 @@ impl Leader<'_> {
     }
 
     async fn execute(&self, command: Vec<u8>) -> Answer {
-        if !self.log.read(|table| table.admits(&command)) {
-            return Answer::Refused(Refusal::Outdated);
-        }
         match self.log.propose(command).await {
             Ok((index, refusal)) => match decode(&refusal) {
                 Ok(None) => Answer::Done(index),
@@ -300,7 +305,7 @@ impl Leader<'_> {
             });
             // The next round repeats a command that has failed.
             let proposals: Vec<_> =
-                commands.iter().map(|it| self.log.propose(encode(it))).collect();
+                commands.iter().map(|it| self.log.propose(encode_command(it))).collect();
             join_all(proposals).await;
             tokio::select! {
                 biased;

@@ -32,7 +32,6 @@
 //! | [`Ownership::entities`] | millions of [actors with a key](entities), each started by its first message |
 //! | [`Ownership::builder`] | voters and disks in production, or a database instead |
 //! | [`Ownership::voter_states`], [`Survivor`] | the care for the voters, and the recovery from one disk |
-//! | [`Ownership::raise_format`] | the last step of an upgrade |
 //!
 //! A few voters decide by Raft which node holds what. Every node has a copy of their table, so messages
 //! go directly to the holder. A node that reaches no majority stops its owned actors before they start
@@ -42,6 +41,7 @@
 //
 // Layers:
 // - Each of `log`, `table`, `holding` and `entities` imports only the layers before it.
+// - Only `migrate` knows the tables and shared logs of earlier releases. A leader raises a table before it serves.
 // - Only `log::quorum` uses openraft, and everything that a voter promises is on its disk first. openraft 0.9 has
 //   no Pre-Vote and no transfer of the lead, so that module adds both, with packets that every release knows.
 //
@@ -76,7 +76,6 @@ mod condition;
 mod declaration;
 pub mod entities;
 mod error;
-mod format;
 mod holding;
 mod inspect;
 mod lateness;
@@ -84,6 +83,7 @@ mod leader;
 mod leave;
 mod log;
 mod long_moves;
+mod migrate;
 mod offers;
 mod on_application;
 mod ownership;
@@ -106,7 +106,6 @@ pub use entities::root::{
     Entities, Entity, EntityContext, EntityOptions, KeyChanges, KeyStore, KeyStoreError,
 };
 pub use error::{OwnershipError, StartError};
-pub use format::FormatError;
 pub use holding::Holder;
 pub use log::shared::SharedLog;
 pub use ownership::Ownership;

@@ -171,10 +171,10 @@ fn restart(state: &State, kind: &Kind) -> Option<Command> {
     is_due.then(|| Command::Move { key: key.clone(), epoch: grant.epoch, to: grant.session })
 }
 
-/// Drops the resources of withdrawn entities once no shard can come. Only format 2 refuses a move to this node.
+/// Drops the resources of withdrawn entities once no shard can come.
 fn release_runner(shared: &Shared, state: &mut State, kind: &Kind) {
     let is_kept = state.runners.withdrawn.get(kind).is_some_and(|it| it.runner.is_some());
-    if is_kept && state.table.format() > 1 && !is_used(state, kind) {
+    if is_kept && !is_used(state, kind) {
         let withdrawn = state.runners.withdrawn.insert(kind.clone(), Withdrawn { runner: None });
         // This runs the user's code, which must hold neither the lock nor the control thread.
         task::spawn_on(&shared.runtime, Box::pin(async move { drop(withdrawn) }));

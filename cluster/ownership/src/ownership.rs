@@ -18,14 +18,13 @@ use umbel_grants::{
 use crate::clean_up::on_drop;
 use crate::entities::{AnyEntities, AsyncEntity, Entities, EntityOptions, Revision};
 use crate::error::{NotOffered, OwnershipError};
-use crate::format::{self, FormatError};
 use crate::holding::database::{self, Marks};
 use crate::holding::routes::Target;
 use crate::holding::shared::{Runners, Shared};
 use crate::holding::{Holder, Runner};
-use crate::log::quorum::format::encode;
 use crate::on_application::OnApplication;
 use crate::placed::{ActorRunner, Kind, Ownable, Placed, arguments, trial};
+use crate::table::encoding::encode_command;
 use crate::table::packet::{Answer, Request};
 use crate::{offers, signature};
 
@@ -128,7 +127,7 @@ impl Ownership {
         let (name, kind, policy) = (checked(&placed.name)?, checked(kind.name)?, placed.policy()?);
         let offered = grants::Kind::Actor(kind.clone());
         let reader = trial::reader(&self.shared, &offered);
-        let mut encoded = arguments::encode(&arguments, reader, self.format())
+        let mut encoded = arguments::encode(&arguments, reader)
             .map_err(|why| OwnershipError::invalid("arguments", why))?;
         if reader.is_none()
             && let Some(named) = arguments::alternative(&arguments, &encoded)
@@ -278,7 +277,7 @@ impl Ownership {
             let permit = self.shared.links.calls.acquire().await;
             let decided = self.shared.links.retry(|| {
                 attempts.fetch_add(1, Ordering::Relaxed);
-                Request::Propose(encode(&stop))
+                Request::Propose(encode_command(&stop))
             });
             // A repeated request may be refused because the first one, whose answer was lost, succeeded.
             let is_cause = decided.await.is_ok() || attempts.load(Ordering::Relaxed) > 1;
@@ -334,23 +333,10 @@ impl Ownership {
             .map_err(|_| OwnershipError::invalid("number of voters", "choose 1, 3 or 5"))
     }
 
-    /// Returns the format of the cluster's table, according to this node's copy. A node that lacks it cannot join.
-    ///
-    /// A new cluster takes the newest format, 2, after its first minute, unless a node has lacked it. Any other
-    /// cluster keeps format 1 until [`raise_format`](Self::raise_format).
+    /// Returns the format in which the cluster stores its table. A table of an earlier release gets it at the first start.
     #[must_use]
     pub fn format(&self) -> u8 {
-        self.shared.format()
-    }
-
-    /// Raises the format of the cluster's table, unless it has this one or a later one. No actor stops for that.
-    ///
-    /// **This cannot be undone.** A release that lacks the format can neither join the cluster nor open its table afterwards.
-    ///
-    /// # Errors
-    /// Returns [`FormatError::OldNodes`] or [`FormatError::Away`] unless all nodes and voters have announced the format.
-    pub async fn raise_format(&self, format: u8) -> Result<(), FormatError> {
-        format::raise(&self.shared, format).await
+        grants::FORMAT_MAX
     }
 
     /// Offers a kind in this and all later sessions. Returns an index at which its rows existed.
@@ -473,7 +459,7 @@ pub(crate) fn checked(name: &str) -> Result<Name, OwnershipError> {
         return Err(OwnershipError::invalid("name", "it is empty"));
     }
     let name = Name::new(name).map_err(|why| OwnershipError::invalid("name", why))?;
-    if Key::from(name.clone()).is_note() {
+    if Key::from(name.clone()).is_reserved() {
         return Err(OwnershipError::invalid("name", format!("`{name}` is reserved")));
     }
     Ok(name)

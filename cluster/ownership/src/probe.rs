@@ -12,9 +12,6 @@ pub trait Probe: fmt::Debug + Send + Sync + 'static {
     /// Receives the node's copy of the table after a command. `None` stands for an unreadable one.
     fn applied(&self, table: &Grants, command: Option<Command>);
 
-    /// Receives the copy after a command that format 2 has added.
-    fn applied_v2(&self, _table: &Grants) {}
-
     /// Receives the state of the node's voter: at its start, at its election, and after commands.
     fn voter(&self, progress: Progress);
 

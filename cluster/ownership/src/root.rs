@@ -126,9 +126,7 @@ async fn keep(
         }
         if refusal.is_some() || shared.defeat.get().is_some() {
             // No other node may take the index of this table for that of its own log.
-            shared.links.update(|it| {
-                *it = Status { is_leaving: true, format_max: it.format_max, ..Status::default() };
-            });
+            shared.links.update(|it| *it = Status { is_leaving: true, ..Status::default() });
             shared.links.handle.write().take();
             shared.links.leader.send_replace(None);
             // A start fails by itself.
@@ -149,7 +147,6 @@ async fn keep(
         shared.links.update(|it| {
             let old = std::mem::take(it);
             (it.is_leaving, it.is_resigning) = (old.is_leaving, old.is_resigning);
-            it.format_max = old.format_max;
         });
         // Without a disk the node still works, and does not vote.
         voter = Voter::temporary(&shared, forms_after).await.ok();

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use umbel_grants::{Changed, Command, CommandV2, Enrolment, Kind, SessionId, Tenure};
+use umbel_grants::{Changed, Command, Enrolment, Kind, SessionId, Tenure};
 use umbel_protocol::NodeId;
 
 use crate::clean_up::on_drop;
@@ -19,13 +19,10 @@ use crate::lateness::keeps_session;
 use crate::leader::shared_log;
 use crate::probe::Safeguard;
 use crate::table::packet::{Answer, Request};
-use crate::{condition, format, offers};
+use crate::{condition, offers};
 
 /// Time for which a node waits for the end of its killed actors. After it, their session is left to expire.
 const DROP_WITHIN: Duration = Duration::from_secs(1);
-
-/// Number of attempts of a new incarnation to raise the format of a new cluster. They take one lease.
-const RAISES_MAX: u32 = 24;
 
 /// Number of successive confirmations that give no time, after which a node lets others take its actors over.
 const LATE_MAX: u32 = 4;
@@ -69,7 +66,7 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: NodeId) {
     let end = tokio::select! {
         biased;
         end = renew(shared, session) => end,
-        () = follow_incarnations(shared, session, node) => End::GivenUp("it is a new incarnation, and the table has format 1"),
+        () = follow_incarnations(shared, session, node) => End::ByCluster,
         () = serve(shared, session) => End::ByCluster,
         () = renewals::run(shared) => End::ByCluster,
         () = shared_log::expired(shared, session) => End::ByCluster,
@@ -230,32 +227,14 @@ fn extend(shared: &Shared, end: Instant) {
     shared.changed.send_if_modified(|()| had_lapsed);
 }
 
-/// Writes each new incarnation of this node into its session, so that other nodes reach its actors.
-/// Returns if the table cannot take that.
+/// Writes each new incarnation of this node into its session, so that other nodes reach its actors. Never returns.
 async fn follow_incarnations(shared: &Shared, session: SessionId, mut node: NodeId) {
     loop {
         // A new incarnation has new links, which notify.
         node = shared.until(|_| Some(shared.node.id()).filter(|now| *now != node)).await;
-        // A raise cannot be undone, so it needs actors to save.
-        if shared.format() == 1
-            && shared.state.lock().holdings.as_ref().is_none_or(Holdings::is_idle)
-        {
-            return;
-        }
-        let mut attempts = 1..RAISES_MAX;
-        loop {
-            // A raise ends this, so only a later refresh is sure to show that raise.
-            let was_new = shared.links.own().is_new;
-            if shared.refresh().await.is_ok() && format::raise_if_new(shared).await {
-                break;
-            }
-            if !was_new || attempts.next().is_none() {
-                return;
-            }
-            sleep(shared.lease / RAISES_MAX).await;
-        }
         // If the session has ended, its next renewal is refused too.
-        let _ = shared.links.decide(CommandV2::Rejoin(session, node.incarnation)).await;
+        let _ =
+            shared.links.decide(Command::Rejoin { session, incarnation: node.incarnation }).await;
     }
 }
 

@@ -9,12 +9,10 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use umbel_actors::Message;
 use umbel_grants::__private::Offer;
-use umbel_grants::{Command, CommandV2, Kind, Refusal, SessionId, Signature};
+use umbel_grants::{Command, Kind, Refusal, SessionId, Signature};
 
 use crate::error::{NotOffered, OwnershipError};
-use crate::format;
 use crate::holding::shared::{Shared, State};
-use crate::table::replicated::AnyCommand;
 
 /// Time beyond a lease within which the session of a dead node expires, also after an election.
 const EXPIRY: Duration = Duration::from_secs(3);
@@ -37,53 +35,32 @@ impl Shared {
             let is_revocable = self.database(kind).is_some_and(|it| it.marks.is_revocable());
             let own = &Offer { signature: own.clone(), is_revocable };
             loop {
-                let format = self.format();
-                let offered = self.offer_in(format, session, kind, own).await;
-                let is_repeated = match &offered {
-                    // If the session goes on, the cause is a raise, or a rival that the next attempt finds.
-                    Err(NotOffered::Refused(Refusal::Outdated)) => {
-                        self.refresh().await?;
-                        self.state.lock().session() == Some(session)
-                    }
-                    // Labels take the room of kinds.
-                    Err(NotOffered::Refused(Refusal::Full)) if format == 1 => {
-                        self.refresh().await?;
-                        format::raise_if_new(self).await
-                    }
-                    _ => false,
-                };
-                if !is_repeated {
-                    return offered;
+                let declared = self.declare(session, kind, own).await;
+                if !matches!(declared, Err(NotOffered::Refused(Refusal::Outdated))) {
+                    return declared;
+                }
+                // If the session goes on, the cause is a rival, which the next attempt finds.
+                self.refresh().await?;
+                if self.state.lock().session() != Some(session) {
+                    return declared;
                 }
             }
         })
     }
 
-    /// Makes one attempt, with the commands of a format.
-    async fn offer_in(
+    /// Makes one attempt.
+    async fn declare(
         &self,
-        format: u8,
         session: SessionId,
         kind: &Kind,
         own: &Offer,
     ) -> Result<u64, NotOffered> {
-        // This also keeps the node from publishing a wrong label, which cannot be withdrawn.
         self.agree(kind, &own.signature).await?;
-        let stored = Signature::from(own.clone());
-        let offer = if format == 1 {
-            let labelling = self.state.lock().table.labelling(session, kind, &stored);
-            if let Some(labelling) = labelling {
-                self.catch_up(self.links.decide(labelling).await?).await;
-                self.agree(kind, &own.signature).await?;
-            }
-            AnyCommand::V1(Command::Offer { session, kind: kind.clone() })
-        } else {
-            AnyCommand::V2(CommandV2::Declare(session, kind.clone(), stored))
-        };
         if let Some(database) = self.database(kind) {
             database.check(self, session, kind).await?;
         }
-        Ok(self.links.decide(offer).await?)
+        let (kind, signature) = (kind.clone(), Signature::from(own.clone()));
+        Ok(self.links.decide(Command::Declare { session, kind, signature }).await?)
     }
 
     /// Checks that no node declares a kind with other types. A node that is not linked may have been

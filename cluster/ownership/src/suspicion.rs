@@ -39,9 +39,7 @@ pub(crate) async fn run(shared: &Shared) {
 fn other_sessions(shared: &Shared) -> BTreeMap<SessionId, NodeId> {
     let (me, state) = (shared.node.id(), shared.state.lock());
     (state.table.sessions().iter())
-        .filter(|(id, it)| {
-            !it.is_clerk() && it.enrolment.node != me && Some(**id) != state.session()
-        })
+        .filter(|(id, it)| it.enrolment.node != me && Some(**id) != state.session())
         .map(|(id, it)| (*id, it.enrolment.node.clone()))
         .collect()
 }

@@ -1,7 +1,7 @@
 //! The second layer: the encoding of the table, and the ways in which a node reaches its leader and its log.
 
 pub(crate) mod client;
-pub(crate) mod compat;
+pub(crate) mod encoding;
 pub(crate) mod evidence;
 pub(crate) mod links;
 pub(crate) mod packet;

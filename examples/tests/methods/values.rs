@@ -155,8 +155,6 @@ async fn a_spawned_actor_gets_arguments_with_names_also_from_a_node_that_does_no
     const GUARD: Kind<Event, GuardMessage> = Kind::new("guard");
     let [a, b] = owners(&nodes().await).await;
     b.offer(&GUARD, Guard).await.unwrap();
-    sleep(90 * SECOND).await;
-    assert_eq!(a.format(), 2);
     for (name, spawner) in [("a", &a), ("b", &b)] {
         let guard =
             GuardRef::of(spawner.spawn(&GUARD, event(name), Placed::named(name)).await.unwrap());

@@ -10,8 +10,7 @@ use crate::row::{Ending, Key, Kind, Name, Policy, SessionId};
 use crate::session::Enrolment;
 use crate::signature::Signature;
 
-/// A change of the table that every format has. Nodes of earlier releases would skip a new variant, so a new
-/// command belongs to a new format, as those of [`CommandV2`] do.
+/// A change of the table. Stored logs identify its variant by position.
 ///
 /// A command names the session, epoch or leader epoch that it was decided for. So one that arrives late
 /// or twice does no harm. The exceptions are `Claim` and `Spawn`, which a node never repeats.
@@ -22,7 +21,7 @@ pub enum Command {
     Lead { group: u64 },
     /// Opens a session.
     Enrol(Enrolment),
-    /// Adds a kind to a session. Creates the row of a singleton, or the shards of entities. Format 2 refuses it.
+    /// Occurs only in logs of an earlier format. A table that runs refuses it.
     Offer { session: SessionId, kind: Kind },
     /// Asks the leader to move everything away from a session.
     Drain { session: SessionId },
@@ -48,24 +47,17 @@ pub enum Command {
     Yield { key: Key, epoch: u64 },
     /// Sets the number of voters that the leader keeps.
     Voters { count: u8 },
-}
-
-/// A change of the table that format 2 has added. A table of format 1 takes only the raise.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum CommandV2 {
-    /// Raises the table to format 2, and turns its notes and labels into [`Facts`](crate::Facts).
-    ///
-    /// It is never refused, because an older node cannot pass it in the log anyway.
+    /// Begins the part of a log that has the current format. It changes nothing in a table that runs.
     Raise,
     /// Changes a setting of the cluster.
     Set(Setting),
-    /// Offers a kind with these types. It is outdated if the kind has a [rival](crate::Grants::rivals).
-    Declare(SessionId, Kind, Signature),
+    /// Adds a kind with these types to a session, and creates the row of a singleton or the shards of entities.
+    /// It is outdated if the kind has a [rival](crate::Grants::rivals).
+    Declare { session: SessionId, kind: Kind, signature: Signature },
     /// Records that the node of a session compares its databases with those of other nodes.
-    CheckDatabases(SessionId),
+    CheckDatabases { session: SessionId },
     /// Records that the process of a session goes on as a later incarnation of its node.
-    Rejoin(SessionId, Incarnation),
+    Rejoin { session: SessionId, incarnation: Incarnation },
 }
 
 /// The part of the table that a command has changed.

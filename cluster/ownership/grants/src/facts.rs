@@ -5,14 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use umbel_protocol::NodeName;
 
+use crate::grants::Grants;
 use crate::offer::Offer;
 use crate::row::{Kind, SessionId};
+use crate::signature::Signature;
 
-/// The part of the table that format 2 has added.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Facts {
+/// The facts about the cluster and its sessions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Facts {
     pub(crate) settings: Settings,
-    /// The terms of each offered kind. Only a raise leaves several, because labels do not show which one counts.
+    /// The terms of each offered kind. Only a migration leaves several, if it cannot tell which one counts.
     pub(crate) offers: BTreeMap<SessionId, BTreeMap<Kind, Vec<Offer>>>,
     pub(crate) database_checkers: BTreeSet<SessionId>,
 }
@@ -45,6 +47,36 @@ pub enum Setting {
     Floor(u64),
 }
 
+impl Grants {
+    /// Returns the decisions of operators.
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.facts.settings
+    }
+
+    /// Returns whether an operator has paused the moves for balance.
+    #[must_use]
+    pub fn is_balancing_paused(&self) -> bool {
+        self.settings().is_balancing_paused
+    }
+
+    /// Returns the sessions that declare a kind with types that do not match `own`, and those types.
+    #[must_use]
+    pub fn rivals(&self, kind: &Kind, own: &Signature) -> Vec<(SessionId, Signature)> {
+        (self.facts.offers.iter())
+            .filter_map(|(id, kinds)| Some((*id, kinds.get(kind)?)))
+            .filter(|(_, theirs)| !theirs.iter().any(|it| it.signature.matches(own)))
+            .filter_map(|(id, theirs)| Some((id, theirs.last()?.signature.clone())))
+            .collect()
+    }
+
+    /// Returns the node of each session that compares its databases with those of other nodes.
+    pub fn database_checkers(&self) -> impl Iterator<Item = &NodeName> {
+        let checkers = self.facts.database_checkers.iter().filter_map(|id| self.sessions.get(id));
+        checkers.map(|session| &session.enrolment.node.name)
+    }
+}
+
 impl Settings {
     /// Returns whether a setting has this value already.
     #[must_use]
@@ -68,3 +100,6 @@ impl Settings {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -178,8 +178,7 @@ impl Fitness {
         self.forget(table);
         let mut verdicts = Verdicts { unlinked: self.missing_links(), ..Verdicts::default() };
         if self.reports.values().any(|it| it.lasting().next().is_some()) {
-            let sessions =
-                table.sessions().iter().filter(|(_, it)| !it.is_leaving && !it.is_clerk());
+            let sessions = table.sessions().iter().filter(|(_, it)| !it.is_leaving);
             let mut sessions: Vec<_> = sessions.map(|(id, _)| *id).collect();
             sessions.sort_by_cached_key(|id| self.rank(*id, table, &verdicts));
             let mut staying = Vec::new();
@@ -309,7 +308,7 @@ fn is_replaceable(id: SessionId, table: &Grants) -> bool {
 
 /// Returns the kinds that a session offers. Two nodes without any need no link, and may be unable to have one.
 fn kinds(id: SessionId, table: &Grants) -> impl Iterator<Item = &Kind> {
-    table.sessions().get(&id).into_iter().flat_map(|it| &it.kinds).filter(|it| !it.is_label())
+    table.sessions().get(&id).into_iter().flat_map(|it| &it.kinds)
 }
 
 #[cfg(test)]

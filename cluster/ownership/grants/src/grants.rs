@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use umbel_protocol::NodeId;
 
-use crate::command::{Changed, Command, CommandV2, Refusal};
+use crate::command::{Changed, Command, Refusal};
 use crate::facts::{Facts, Setting};
 use crate::offer::Offer;
 use crate::row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId};
 use crate::session::Session;
-use crate::signature::SHAPE_BYTES_MAX;
+use crate::signature::{SHAPE_BYTES_MAX, Signature};
 
+/// The newest format of the table, and the only one in which it runs.
+pub const FORMAT_MAX: u8 = 2;
 /// Maximum number of names and shards together.
 pub const ROWS_MAX: usize = 65_536;
 /// Maximum number of shards of one type of entities.
@@ -27,22 +29,18 @@ pub const KINDS_MAX: usize = 1024;
 
 /// The table that maps each name and shard to its holder and epoch. All nodes apply the same
 /// commands in the same order, so their copies are equal at equal indices.
-///
-/// Its serialized form is that of format 1. A snapshot of format 2 also needs the [`facts`](Self::facts).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grants {
-    index: u64,
-    group: Option<u64>,
-    reign: u64,
-    voter_count: Option<u8>,
+    pub(crate) index: u64,
+    pub(crate) group: Option<u64>,
+    pub(crate) reign: u64,
+    pub(crate) voter_count: Option<u8>,
     pub(crate) sessions: BTreeMap<SessionId, Session>,
     pub(crate) rows: BTreeMap<Key, Row>,
-    /// `None` in format 1.
-    #[serde(skip)]
-    pub(crate) facts: Option<Facts>,
+    pub(crate) facts: Facts,
 }
 
-type Applied = Result<Changed, Refusal>;
+pub(crate) type Applied = Result<Changed, Refusal>;
 
 impl Grants {
     /// Returns the index of the last command.
@@ -107,7 +105,7 @@ impl Grants {
     pub fn takes(&self, session: SessionId, row: &Row) -> bool {
         self.sessions.get(&session).is_some_and(|it| it.accepts(row))
             && match &row.purpose {
-                // An offer of actors is never withdrawn, so all releases decide a spawn alike.
+                // An offer of actors is never withdrawn.
                 Purpose::Placed { kind: Kind::Actor(_), .. } | Purpose::Claimed { .. } => true,
                 Purpose::Placed { kind, .. } => !self.has_withdrawn(session, kind),
             }
@@ -143,9 +141,7 @@ impl Grants {
                 self.sessions.insert(SessionId(index), session);
                 Ok(Changed::NoRow)
             }
-            // Its sender has compared labels, or writes a note. It must begin again in the new format.
-            Command::Offer { .. } if self.facts.is_some() => Err(Refusal::Outdated),
-            Command::Offer { session, kind } => self.offer(session, kind),
+            Command::Offer { .. } => Err(Refusal::Outdated),
             Command::Drain { session } => {
                 self.session(session)?.is_leaving = true;
                 Ok(Changed::AnyRow)
@@ -180,9 +176,7 @@ impl Grants {
             }
             Command::Assign { key, session } => {
                 require(self.accepts(session, &key), Refusal::Outdated)?;
-                let row = self.rows.get_mut(&key).filter(|row| row.grant.is_none());
-                row.ok_or(Refusal::Outdated)?.grant = Some(Grant::new(session, index));
-                Ok(Changed::Row(key))
+                self.assign(key, session)
             }
             Command::Opened { key, epoch, actor } => {
                 self.grant(&key, epoch)?.actor.get_or_insert(actor);
@@ -199,10 +193,7 @@ impl Grants {
             }
             Command::Move { key, epoch, to } => {
                 require(self.accepts(to, &key), Refusal::Outdated)?;
-                let grant = self.grant(&key, epoch)?;
-                require(grant.actor.is_some() && grant.moving.is_none(), Refusal::Outdated)?;
-                grant.moving = Some(Move { to, index });
-                Ok(Changed::Row(key))
+                self.begin_move(key, epoch, to)
             }
             Command::Yield { key, epoch } => {
                 let Move { to, .. } = self.grant(&key, epoch)?.moving.ok_or(Refusal::Outdated)?;
@@ -218,60 +209,41 @@ impl Grants {
                 self.voter_count = Some(count);
                 Ok(Changed::NoRow)
             }
-        }
-    }
-
-    /// Applies a command of format 2, as [`apply`](Self::apply) does.
-    ///
-    /// # Errors
-    /// Returns a [`Refusal`] if only the index has changed.
-    pub fn apply_v2(&mut self, index: u64, command: CommandV2) -> Result<Changed, Refusal> {
-        self.index = index;
-        match command {
-            CommandV2::Raise if self.facts.is_some() => {}
-            CommandV2::Raise => self.facts = Some(self.take_notes_and_labels()),
-            CommandV2::Set(setting) => {
-                let settings = &mut self.facts_mut()?.settings;
+            Command::Raise => Ok(Changed::NoRow),
+            Command::Set(setting) => {
+                let settings = &mut self.facts.settings;
                 let adds =
                     matches!(setting, Setting::Removed(_, true) | Setting::Preferred(_, true));
-                require(
-                    !adds || settings.removed.len() + settings.preferred.len() < ROWS_MAX,
-                    Refusal::Full,
-                )?;
+                let has_room = settings.removed.len() + settings.preferred.len() < ROWS_MAX;
+                require(!adds || has_room, Refusal::Full)?;
                 settings.set(setting);
+                Ok(Changed::NoRow)
             }
-            CommandV2::Declare(session, kind, mut signature) => {
-                self.facts_mut()?;
-                require(signature.shape.len() <= SHAPE_BYTES_MAX, Refusal::Invalid)?;
-                require(self.rivals(&kind, &signature).is_empty(), Refusal::Outdated)?;
-                let changed = self.offer(session, kind.clone())?;
-                signature.message = Name::cut(signature.message).to_string();
-                self.facts_mut()?
-                    .offers
-                    .entry(session)
-                    .or_default()
-                    .insert(kind, vec![Offer::from(signature)]);
-                return Ok(changed);
+            Command::Declare { session, kind, signature } => self.declare(session, kind, signature),
+            Command::CheckDatabases { session } => {
+                self.session(session)?;
+                self.facts.database_checkers.insert(session);
+                Ok(Changed::NoRow)
             }
-            CommandV2::Rejoin(session, incarnation) => {
-                self.facts_mut()?;
+            Command::Rejoin { session, incarnation } => {
                 let node = &mut self.session(session)?.enrolment.node;
                 node.incarnation = node.incarnation.max(incarnation);
-                return Ok(Changed::AnyRow);
-            }
-            CommandV2::CheckDatabases(session) => {
-                self.session(session)?;
-                self.facts_mut()?.database_checkers.insert(session);
+                Ok(Changed::AnyRow)
             }
         }
-        Ok(Changed::NoRow)
     }
 
-    fn facts_mut(&mut self) -> Result<&mut Facts, Refusal> {
-        self.facts.as_mut().ok_or(Refusal::Outdated)
+    fn declare(&mut self, session: SessionId, kind: Kind, mut signature: Signature) -> Applied {
+        require(signature.shape.len() <= SHAPE_BYTES_MAX, Refusal::Invalid)?;
+        require(self.rivals(&kind, &signature).is_empty(), Refusal::Outdated)?;
+        let changed = self.add_kind(session, kind.clone())?;
+        signature.message = Name::cut(signature.message).to_string();
+        self.facts.offers.entry(session).or_default().insert(kind, vec![Offer::from(signature)]);
+        Ok(changed)
     }
 
-    fn offer(&mut self, session: SessionId, kind: Kind) -> Applied {
+    /// Adds a kind to a session. Creates the row of a singleton, or the shards of entities.
+    pub(crate) fn add_kind(&mut self, session: SessionId, kind: Kind) -> Applied {
         let kinds = &self.session(session)?.kinds;
         require(kinds.len() < KINDS_MAX || kinds.contains(&kind), Refusal::Full)?;
         let purpose = Purpose::Placed { kind: kind.clone(), arguments: Vec::new() };
@@ -286,9 +258,22 @@ impl Grants {
             }
             Kind::Entities(name, shards) => self.create_shards(name, *shards, &row)?,
         }
-        let changed = if kind.is_label() { Changed::NoRow } else { Changed::AnyRow };
         self.session(session)?.kinds.insert(kind);
-        Ok(changed)
+        Ok(Changed::AnyRow)
+    }
+
+    pub(crate) fn assign(&mut self, key: Key, session: SessionId) -> Applied {
+        let row = self.rows.get_mut(&key).filter(|row| row.grant.is_none());
+        row.ok_or(Refusal::Outdated)?.grant = Some(Grant::new(session, self.index));
+        Ok(Changed::Row(key))
+    }
+
+    pub(crate) fn begin_move(&mut self, key: Key, epoch: u64, to: SessionId) -> Applied {
+        let index = self.index;
+        let grant = self.grant(&key, epoch)?;
+        require(grant.actor.is_some() && grant.moving.is_none(), Refusal::Outdated)?;
+        grant.moving = Some(Move { to, index });
+        Ok(Changed::Row(key))
     }
 
     fn create(&mut self, name: Name, row: Row) -> Applied {
@@ -315,10 +300,8 @@ impl Grants {
 
     fn close(&mut self, session: SessionId) -> Applied {
         self.sessions.remove(&session).ok_or(Refusal::Outdated)?;
-        if let Some(facts) = &mut self.facts {
-            facts.offers.remove(&session);
-            facts.database_checkers.remove(&session);
-        }
+        self.facts.offers.remove(&session);
+        self.facts.database_checkers.remove(&session);
         self.rows.retain(|_, row| {
             row.grant.take_if(|grant| grant.session == session).is_none() || row.outlives_its_node()
         });
@@ -336,11 +319,7 @@ impl Grants {
     }
 
     fn accepts(&self, session: SessionId, key: &Key) -> bool {
-        let both = self.sessions.get(&session).zip(self.rows.get(key));
-        // Format 1 ignores withdrawals here. That must stay, so that each copy of a log leads to the same table.
-        both.is_some_and(|(it, row)| {
-            if self.facts.is_some() { self.takes(session, row) } else { it.accepts(row) }
-        })
+        self.rows.get(key).is_some_and(|row| self.takes(session, row))
     }
 
     fn session(&mut self, id: SessionId) -> Result<&mut Session, Refusal> {

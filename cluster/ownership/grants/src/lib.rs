@@ -20,21 +20,20 @@
 //! Times are durations since any fixed moment of the caller's monotonic clock.
 //!
 //! # Invariants
-//! - A new command or field of the table needs a new format, as `docs/internals/table-formats.md` describes. Each
-//!   record and packet has the highest version of its contents, so an older node refuses what it would misread.
-//! - Formats 1 and 2 keep some facts in reserved names. Only `compat` reads and writes those names.
+//! - Stored logs are replayed, so the effect of a command never changes. A new command or field of the table needs a
+//!   new format, as `docs/internals/table-formats.md` describes.
+//! - A table runs only in the newest format. Only `migrate` knows an earlier one.
 //! - Only the leader decides that a node which cannot serve gives way, and one node always stays. `fitness` has
 //!   that decision.
 
 mod bytes;
 mod command;
-mod compat;
 mod electorate;
 mod facts;
 mod fitness;
-mod format;
 mod grants;
 mod leases;
+mod migrate;
 mod offer;
 mod plan;
 mod revocation;
@@ -45,13 +44,12 @@ mod tenure;
 #[cfg(test)]
 mod tests;
 
-pub use command::{Changed, Command, CommandV2, Refusal};
-pub use compat::{BALANCING_PAUSED, RESERVED};
+pub use command::{Changed, Command, Refusal};
 pub use electorate::{Electorate, Poll, Step, Voters};
-pub use facts::{Facts, Setting, Settings};
-pub use format::FORMAT_MAX;
+pub use facts::{Setting, Settings};
 pub use grants::{
-    ARGUMENT_BYTES_MAX, Grants, KINDS_MAX, RESTARTS_MAX, ROWS_MAX, SESSIONS_MAX, SHARDS_MAX,
+    ARGUMENT_BYTES_MAX, FORMAT_MAX, Grants, KINDS_MAX, RESTARTS_MAX, ROWS_MAX, SESSIONS_MAX,
+    SHARDS_MAX,
 };
 pub use leases::{Leases, Verdict};
 pub use plan::{GATHERING, Plan};
@@ -66,4 +64,8 @@ pub mod __private {
     pub use crate::fitness::{Condition, Defect, Fitness, Verdicts};
     pub use crate::offer::{Offer, OfferChange};
     pub use crate::plan::set_verdicts;
+
+    pub mod migrate {
+        pub use crate::migrate::{FirstSnapshot, raise, replay};
+    }
 }

@@ -112,7 +112,7 @@ impl Plan {
         for (id, session) in table.sessions() {
             events.extend(session.is_leaving.then_some(Event::Leaves(*id)));
             // The age of what happened before this leader epoch is unknown.
-            let joins = id.0 > table.reign() && !session.is_leaving && !session.is_clerk();
+            let joins = id.0 > table.reign() && !session.is_leaving;
             events.extend(joins.then_some(Event::Joined(*id)));
         }
         let mut offers = BTreeMap::new();

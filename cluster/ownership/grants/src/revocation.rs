@@ -44,14 +44,7 @@ impl Grants {
 
     fn declares_revocable(&self, session: SessionId, kind: &Kind) -> bool {
         let all_are = |all: &[Offer]| !all.is_empty() && all.iter().all(|it| it.is_revocable);
-        match &self.facts {
-            Some(facts) => {
-                facts.offers.get(&session).and_then(|it| it.get(kind)).is_some_and(|it| all_are(it))
-            }
-            None => {
-                self.sessions.get(&session).is_some_and(|it| all_are(&it.labelled_offers(kind)))
-            }
-        }
+        self.facts.offers.get(&session).and_then(|it| it.get(kind)).is_some_and(|it| all_are(it))
     }
 }
 
@@ -65,18 +58,16 @@ fn entities(row: &Row) -> Option<&Kind> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::{Cluster, name};
-    use crate::{CommandV2, Signature};
+    use crate::Signature;
+    use crate::tests::{Cluster, name, signature};
 
     /// Returns 16 shards on a session that declares them as revocable, and on one that does not.
     fn mixed() -> (Cluster, [SessionId; 2]) {
-        let (mut cluster, kind) = (Cluster::default(), Kind::Entities(name("e"), 16));
-        let plain = Signature { message: "m".into(), fingerprint: 1, shape: String::new() };
-        let sessions = [("new", true), ("old", false)].map(|(node, is_revocable)| {
-            let own = Signature::from(Offer { signature: plain.clone(), is_revocable });
-            let session = cluster.join(node, "1");
-            assert!(cluster.table.rivals(&kind, &own).is_empty());
-            cluster.apply(cluster.table.labelling(session, &kind, &own).unwrap()).unwrap();
+        let mut cluster = Cluster::default();
+        let sessions = [("revocable", true), ("leased", false)].map(|(node, is_revocable)| {
+            let signature = Signature::from(Offer { signature: signature(""), is_revocable });
+            let (session, kind) = (cluster.enrol(node, "1"), Kind::Entities(name("e"), 16));
+            cluster.apply(Command::Declare { session, kind, signature }).unwrap();
             session
         });
         cluster.settle(0.0);
@@ -84,23 +75,20 @@ mod tests {
     }
 
     #[test]
-    fn in_each_format_only_a_holder_that_has_declared_it_loses_shards_and_only_to_another_node() {
-        let (Cluster { mut table, .. }, [new, old]) = mixed();
-        for _ in 1..=2 {
-            assert_eq!(table.revocations(&[new].into(), &[old].into()).len(), 8);
-            assert_eq!(table.revocations(&[old].into(), &[new].into()), []);
-            assert_eq!(table.revocations(&[new].into(), &[].into()), []);
-            table.apply_v2(table.index() + 1, CommandV2::Raise).unwrap();
-        }
+    fn only_a_holder_that_has_declared_it_loses_shards_and_only_to_another_node() {
+        let (Cluster { table, .. }, [revocable, leased]) = mixed();
+        assert_eq!(table.revocations(&[revocable].into(), &[leased].into()).len(), 8);
+        assert_eq!(table.revocations(&[leased].into(), &[revocable].into()), []);
+        assert_eq!(table.revocations(&[revocable].into(), &[].into()), []);
     }
 
     #[test]
     fn a_shard_that_may_have_a_loan_to_a_node_with_a_lease_is_not_revoked() {
-        let (mut cluster, [new, old]) = mixed();
+        let (mut cluster, [revocable, leased]) = mixed();
         let key = cluster.table.rows().keys().find(|it| !cluster.table.is_revocable(it)).unwrap();
         let (key, epoch) = (key.clone(), cluster.table.holder(key).unwrap().1.epoch);
-        cluster.apply(Command::Move { key: key.clone(), epoch, to: new }).unwrap();
+        cluster.apply(Command::Move { key: key.clone(), epoch, to: revocable }).unwrap();
         cluster.apply(Command::Yield { key, epoch }).unwrap();
-        assert_eq!(cluster.table.revocations(&[new].into(), &[old].into()).len(), 8);
+        assert_eq!(cluster.table.revocations(&[revocable].into(), &[leased].into()).len(), 8);
     }
 }

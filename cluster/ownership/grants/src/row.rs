@@ -10,6 +10,12 @@ use umbel_protocol::{NodeName, Role, Text};
 /// The name of an owned actor, of a kind of actors, or of a type of entities.
 pub type Name = Text<200>;
 
+/// The beginnings of the names that programs cannot use. They may use all others, so this list never grows.
+const RESERVED: [&str; 4] = ["$umbel/clerk/", "$umbel/note/", "$umbel/type/", "$umbel/voter/"];
+
+/// The only reserved name with another beginning.
+pub(crate) const RESERVED_PAUSE: &str = "$umbel/balancing-paused";
+
 /// One name or shard, and its holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
@@ -197,6 +203,14 @@ impl Grant {
     }
 }
 
+impl Key {
+    /// Returns whether the name is one of Umbel's own. Its row is no actor, but for example a withdrawal.
+    #[must_use]
+    pub fn is_reserved(&self) -> bool {
+        is_reserved(&self.name)
+    }
+}
+
 impl From<Name> for Key {
     fn from(name: Name) -> Self {
         Self { name, shard: None }
@@ -208,4 +222,9 @@ impl fmt::Display for Key {
         self.name.fmt(f)?;
         self.shard.map_or(Ok(()), |shard| write!(f, "/{shard:x}"))
     }
+}
+
+pub(crate) fn is_reserved(name: &Name) -> bool {
+    let name = name.as_str();
+    name == RESERVED_PAUSE || RESERVED.iter().any(|family| name.starts_with(family))
 }

@@ -16,6 +16,10 @@ pub(crate) fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 
+pub(crate) fn signature(shape: &str) -> Signature {
+    Signature { message: "Pay".to_owned(), fingerprint: 0x2a, shape: shape.to_owned() }
+}
+
 #[derive(Default)]
 pub(crate) struct Cluster {
     pub(crate) table: Grants,
@@ -25,6 +29,10 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn apply(&mut self, command: Command) -> Result<Changed, Refusal> {
         self.table.apply(self.table.index() + 1, command)
+    }
+
+    pub(crate) fn offer(&mut self, session: SessionId, kind: Kind) -> Result<Changed, Refusal> {
+        self.apply(Command::Declare { session, kind, signature: signature("") })
     }
 
     /// Adds a node that offers nothing. Its role is its name.
@@ -39,7 +47,7 @@ impl Cluster {
     pub(crate) fn join(&mut self, node: &str, version: &str) -> SessionId {
         let session = self.enrol(node, version);
         for kind in [Kind::Actor(name("k")), Kind::Entities(name("e"), 16)] {
-            self.apply(Command::Offer { session, kind }).unwrap();
+            self.offer(session, kind).unwrap();
         }
         session
     }
@@ -141,9 +149,8 @@ fn an_actor_with_a_role_runs_only_on_a_node_that_has_it() {
 fn commands_beyond_the_bounds_of_the_table_are_refused() {
     let mut cluster = Cluster::default();
     let session = cluster.join("a", "");
-    let mut offer = |text: &str, shards| {
-        cluster.apply(Command::Offer { session, kind: Kind::Entities(name(text), shards) }).err()
-    };
+    let mut offer =
+        |text: &str, shards| cluster.offer(session, Kind::Entities(name(text), shards)).err();
     assert_eq!(offer("e", 32), Some(Refusal::Shards(16)));
     for shards in [0, 3, 2 * SHARDS_MAX] {
         assert_eq!(offer("f", shards), Some(Refusal::Invalid));
@@ -152,35 +159,6 @@ fn commands_beyond_the_bounds_of_the_table_are_refused() {
     let claim = |token: u64| Command::Claim { name: name(&token.to_string()), session, token };
     assert_eq!((0..).find_map(|token| cluster.apply(claim(token)).err()), Some(Refusal::Full));
     assert_eq!(cluster.table.rows().len(), ROWS_MAX);
-}
-
-#[test]
-fn a_note_is_kept_without_a_session_and_is_never_placed() {
-    let mut cluster = Cluster::default();
-    let session = cluster.join("a", "");
-    for (name, value) in [("x/b", 1), ("x/a", 2), ("y", 3), ("x/b", 4)] {
-        cluster.table.put_note(name, &[value]).unwrap();
-    }
-    assert_eq!(cluster.table.put_note("z", &[0; ARGUMENT_BYTES_MAX + 1]), Err(Refusal::Invalid));
-    cluster.settle(0.0);
-    assert_eq!(cluster.loads(), [16]);
-    cluster.apply(Command::Close { session }).unwrap();
-    assert_eq!(cluster.table.notes("x/").collect::<Vec<_>>(), [("a", &[2][..]), ("b", &[4])]);
-    cluster.apply(cluster.table.erasure("y").unwrap()).unwrap();
-    assert_eq!((cluster.table.note("y"), cluster.table.erasure("y")), (None, None));
-}
-
-#[test]
-fn a_late_copy_of_a_write_does_not_bring_an_erased_note_back() {
-    let mut cluster = Cluster::default();
-    cluster.table.put_note("x", &[]).unwrap();
-    cluster.apply(cluster.table.erasure("x").unwrap()).unwrap();
-    cluster.apply(Command::enrol_clerk()).unwrap();
-    let [offer, _] = Command::write_note(SessionId(cluster.table.index()), "y", &[]).unwrap();
-    cluster.apply(offer).unwrap();
-    for late in Command::write_note(SessionId(1), "x", &[]).unwrap() {
-        cluster.apply(late).unwrap_err();
-    }
 }
 
 #[test]

@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::Backoff;
-use umbel_grants::{Command, CommandV2, Key, Kind, Refusal, SessionId};
+use umbel_grants::{Command, Key, Kind, Refusal, SessionId};
 
 use self::lookups::consult;
 pub(crate) use self::lookups::serve;
@@ -27,7 +27,6 @@ use crate::error::{NotOffered, OwnershipError};
 use crate::holding::shared::Shared;
 use crate::log::shared::LogError;
 use crate::table::packet::{Report, Stage};
-use crate::table::replicated::AnyCommand;
 
 /// The argument that [`OwnershipError::Invalid`] names if the check has failed.
 pub const DATABASE: &str = "database";
@@ -206,11 +205,7 @@ impl Database {
             }
         });
         // The log orders these commands. Of two nodes that check at once, the later one therefore asks the other.
-        let command = match shared.format() {
-            1 => AnyCommand::V1(Command::check_databases(session)),
-            _ => AnyCommand::V2(CommandV2::CheckDatabases(session)),
-        };
-        shared.catch_up(shared.links.decide(command).await?).await;
+        shared.catch_up(shared.links.decide(Command::CheckDatabases { session }).await?).await;
         let reports = consult(shared, kind, mark).await;
         let verdict = Verdict::of(&shared.links.me, *self.own.lock(), &reports);
         let undecided = if verdict == Verdict::Open { &reports[..] } else { &[] };

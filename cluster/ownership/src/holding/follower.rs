@@ -8,8 +8,9 @@ use tokio::time::{MissedTickBehavior, interval};
 use umbel_grants::Changed;
 
 use crate::holding::shared::Shared;
+use crate::table::encoding::{decode_command, decode_snapshot};
 use crate::table::packet::{Packet, Request, Update};
-use crate::table::replicated::{self, AnyCommand};
+use crate::table::replicated;
 
 /// Time after which a copy that is behind and makes no progress asks the leader again.
 const STALL: Duration = Duration::from_millis(500);
@@ -51,13 +52,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
                 checked = progress;
             }
             Some((group, update)) = updates.recv() => {
-                let own = links.own();
-                if own.group == Some(group) {
+                if links.own().group == Some(group) {
                     apply(shared, update, &mut download);
-                    let format = shared.format();
-                    if format != own.format {
-                        links.update(|status| status.format = format);
-                    }
                 }
             }
         }
@@ -82,12 +78,7 @@ fn apply(shared: &Arc<Shared>, update: Update, download: &mut Download) {
                     replicated::apply(&mut state.table, index, command).unwrap_or(Changed::NoRow)
                 });
                 if let Some(probe) = &shared.probe {
-                    let table = &shared.state.lock().table;
-                    match AnyCommand::decode(command) {
-                        Ok(AnyCommand::V1(command)) => probe.applied(table, Some(command)),
-                        Ok(AnyCommand::V2(_)) => probe.applied_v2(table),
-                        Err(_) => probe.applied(table, None),
-                    }
+                    probe.applied(&shared.state.lock().table, decode_command(command));
                 }
             }
             shared.probe_voter();
@@ -102,7 +93,7 @@ fn apply(shared: &Arc<Shared>, update: Update, download: &mut Download) {
             }
             download.bytes.extend(part);
             if is_last
-                && let Ok(table) = replicated::restore(&std::mem::take(download).bytes)
+                && let Ok(table) = decode_snapshot(&std::mem::take(download).bytes)
                 && table.index() > shared.index()
             {
                 shared.update(|state| {

@@ -59,7 +59,6 @@ fn missing<'a>(
     let has_marked =
         |node| state.holdings.as_ref().is_some_and(|it| it.is_marked_by(&holding.key, node));
     (state.table.sessions().range(..SessionId(moving.index)))
-        .filter(|(_, session)| !session.is_clerk())
         .map(|(_, session)| &session.enrolment.node)
         .filter(move |&node| !has_marked(&node.name) && !holding.shared.links.has_lost(node))
         .map(|node| &node.name)

@@ -149,7 +149,7 @@ impl Holdings {
         let is_complete = self.arrived.get(key).is_some_and(|it| has_ended(it.epoch));
         let arrived = is_complete.then(|| self.arrived.remove(key)).flatten();
         let own = grant.filter(|grant| grant.session == self.session && !self.is_closing);
-        let Some((row, grant)) = row.zip(own).filter(|_| !key.is_note()) else { return };
+        let Some((row, grant)) = row.zip(own).filter(|_| !key.is_reserved()) else { return };
         let held = self.held.entry(key.clone()).or_insert_with(|| {
             let runner = match &row.purpose {
                 Purpose::Claimed { token } => runners.claimed.get(token).cloned(),

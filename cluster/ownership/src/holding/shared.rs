@@ -14,7 +14,7 @@ use umbel_actors::__private::owned::Locator;
 use umbel_cluster::Node;
 use umbel_grants::__private::Defect;
 use umbel_grants::{
-    Changed, CommandV2, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
+    Changed, Command, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
 };
 use umbel_protocol::NodeName;
 
@@ -203,11 +203,6 @@ impl Shared {
         self.state.lock().table.index()
     }
 
-    /// Returns the format of this node's copy of the table.
-    pub(crate) fn format(&self) -> u8 {
-        self.state.lock().table.format()
-    }
-
     /// Changes the state, and makes routes and actors agree with the affected rows.
     pub(crate) fn update(self: &Arc<Self>, change: impl FnOnce(&mut State) -> Changed) {
         let mut state = self.state.lock();
@@ -272,24 +267,12 @@ impl Shared {
 
     /// Changes a setting, and returns when the copy of the table has it. The caller limits the time.
     pub(crate) async fn set(&self, setting: Setting) -> Result<(), Refusal> {
-        loop {
-            self.refresh().await?;
-            if self.state.lock().table.settings().has(&setting) {
-                return Ok(());
-            }
-            let changed = match (self.format(), setting.note()) {
-                (1, (name, Some(value))) => self.links.write_note(&name, &value).await,
-                (1, (name, None)) => {
-                    let Some(erasure) = self.state.lock().table.erasure(&name) else { continue };
-                    self.links.decide(erasure).await.map(drop)
-                }
-                _ => self.links.decide(CommandV2::Set(setting.clone())).await.map(drop),
-            };
-            // The other refusals mean that another writer or a raise was faster.
-            if let Err(why @ (Refusal::Full | Refusal::Invalid)) = changed {
-                return Err(why);
-            }
+        self.refresh().await?;
+        let is_set = self.state.lock().table.settings().has(&setting);
+        if !is_set {
+            self.catch_up(self.links.decide(Command::Set(setting)).await?).await;
         }
+        Ok(())
     }
 
     /// Returns the locator of any row with this key. One existed at the index `since`.

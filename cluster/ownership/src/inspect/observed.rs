@@ -4,15 +4,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use umbel_grants::{FORMAT_MAX, Grant, Grants, Key, Kind, Name, SessionId};
+use umbel_grants::{Grant, Grants, Key, Kind, Name, SessionId};
 use umbel_observe::__private::{
     JournalReading, ObservedOwnership, OwnershipReading, RivalReading, Steering,
 };
-use umbel_observe::schema::{Entities, HotKey, TableFormat, Voter};
+use umbel_observe::schema::{Entities, HotKey, Voter};
 use umbel_protocol::NodeId;
 
 use super::Owned;
-use crate::format;
 use crate::holding::Lapse;
 use crate::holding::census::Census;
 use crate::voters::{self, VoterState};
@@ -29,12 +28,6 @@ impl ObservedOwnership for Owned {
             syncs: it.syncs,
             sync_time: it.sync_time,
         });
-        let mut format = TableFormat::default();
-        format.number = shared.format();
-        format.newest = FORMAT_MAX;
-        format.lacking = format::lacking(shared, FORMAT_MAX);
-        format.is_new = own.is_new;
-
         let unheld = types.iter().flat_map(|(name, _)| self.unheld(name)).collect();
 
         let state = shared.state.lock();
@@ -57,7 +50,6 @@ impl ObservedOwnership for Owned {
                 },
             }),
             journal,
-            format: table.group().map(|_| format),
             is_balancing_paused: table.is_balancing_paused(),
             moves: table.moves().filter(|(_, grant)| is_own(grant)).count() as u64,
             entities: types.into_iter().map(row).collect(),
@@ -77,9 +69,6 @@ impl ObservedOwnership for Owned {
                 Steering::AdmitVoter(node) => voters::admit(shared, node).await,
                 Steering::ReplaceVoter(old, new) => voters::replace(shared, old, new).await,
                 Steering::Lead(node) => voters::transfer_lead(shared, Some(node)).await,
-                Steering::RaiseFormat(format) => {
-                    return format::raise(shared, *format).await.map_err(|why| why.to_string());
-                }
                 Steering::PauseBalancing | Steering::ResumeBalancing => {
                     let changed = shared.set_balancing_paused(change == Steering::PauseBalancing);
                     return changed.await.map_err(|why| why.to_string());

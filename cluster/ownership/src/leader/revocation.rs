@@ -104,9 +104,8 @@ mod tests {
             let enrolment = Enrolment { node, profile: Profile::default(), lease, inbox: 0 };
             apply(&mut table, Command::Enrol(enrolment));
             let session = SessionId(table.index());
-            apply(&mut table, Command::Offer { session, kind: kind.clone() });
-            let labelling = table.labelling(session, &kind, &own).unwrap();
-            apply(&mut table, labelling);
+            let (kind, signature) = (kind.clone(), own.clone());
+            apply(&mut table, Command::Declare { session, kind, signature });
             session
         });
         let mut plan = Plan::default();

@@ -94,7 +94,7 @@ impl<'a> Seats<'a> {
         let voters: Voters = self.quorum.voters().into_iter().filter_map(voter).collect();
         let (floor, mut poll) = self.quorum.read(|table| {
             let table = &table.grants;
-            let Settings { removed, preferred, floor, .. } = table.settings().into_owned();
+            let Settings { removed, preferred, floor, .. } = table.settings().clone();
             let poll = Poll { removed, preferred, count: table.voter_count(), ..Poll::default() };
             (floor, poll)
         });

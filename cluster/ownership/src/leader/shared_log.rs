@@ -28,6 +28,7 @@ pub(crate) use self::writer::Writer;
 use crate::holding::shared::Shared;
 use crate::leader::{self, Log};
 use crate::log::shared::LogError;
+use crate::migrate;
 use crate::ownership::has_dev_name;
 use crate::predecessor::Lock;
 use crate::probe::Safeguard;
@@ -86,7 +87,11 @@ async fn wait_for_turn(shared: &Shared, client: &Client, last_write: Option<i64>
                     head.is_vacant |= Some(head.stamp) == last_write;
                 }
                 if watch.has_moved(stamp) {
-                    client.works();
+                    let written = head.as_ref().filter(|it| Some(it.stamp) == stamp);
+                    match written.filter(|it| migrate::is_old_head(it.format)) {
+                        Some(old) => client.fails(migrate::old_leader(&old.leader)),
+                        None => client.works(),
+                    }
                     *client.writer.lock() = head.as_ref().map(|it| it.leader.clone());
                 } else if !watch.is_written() {
                     *client.writer.lock() = None;
@@ -157,8 +162,7 @@ async fn lead(shared: &Shared, client: &Client, has_resigned: &mut bool) -> Resu
         return Ok(());
     }
     recovery::run(shared, &mut pen, &mut table).await?;
-    // The leader's first command begins its epoch.
-    pen.head.epoch = Some(table.grants.index() + 1);
+    pen.head.epoch = Some(leader::next_epoch(&table));
     let (writer, jobs) = Writer::new(table, leader_timeout(shared));
     let resigns = || {
         let is_due = shared.links.own().leaves() && has_successor(shared);

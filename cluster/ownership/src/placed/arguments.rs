@@ -2,7 +2,7 @@
 //!
 //! Only a node that offers the kind has the `Deserialize` that shows whether the arguments need names. Any
 //! other node stores *both forms*: that by position, that with names, the length of the first, and a mark.
-//! If the format or the size forbids that, a [trial](super::trial) on another node chooses one form.
+//! If they are too large for that, a [trial](super::trial) on another node chooses one form.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,23 +12,16 @@ use umbel_grants::ARGUMENT_BYTES_MAX;
 /// The end of both forms, with their version.
 const BOTH: &[u8] = b"\xffB1";
 
-/// The first format of the table in which all nodes read both forms.
-const BOTH_SINCE: u8 = 2;
-
-/// Encodes arguments for a table of this format.
+/// Encodes arguments for the table. `reader` is that of their kind, if this node offers it.
 pub(crate) fn encode(
     arguments: &impl Serialize,
     reader: Option<Reader>,
-    format: u8,
 ) -> Result<Vec<u8>, EncodeError> {
     let mut bytes = Vec::new();
     codec::encode_for(reader, arguments, &mut bytes, ARGUMENT_BYTES_MAX)?;
     let end = [&(bytes.len() as u16).to_le_bytes(), BOTH].concat();
     let room = ARGUMENT_BYTES_MAX.saturating_sub(bytes.len() + end.len());
-    if reader.is_none()
-        && format >= BOTH_SINCE
-        && codec::encode_with_names(arguments, &mut bytes, room).is_ok()
-    {
+    if reader.is_none() && codec::encode_with_names(arguments, &mut bytes, room).is_ok() {
         bytes.extend(end);
     }
     Ok(bytes)
@@ -77,9 +70,9 @@ mod tests {
     #[test]
     fn the_stored_forms_of_arguments_never_change() {
         let both = [&[7][..], &[255; 128], b"N1\x03\x07\x01\x00\xffB1"].concat();
-        assert_eq!(encode(&Id::Number(7), None, 2).unwrap(), both);
+        assert_eq!(encode(&Id::Number(7), None).unwrap(), both);
         assert_eq!((decode(&both), decode(&both)), (Ok(7_u32), Ok(Id::Number(7))));
-        assert_eq!(encode(&Id::Number(7), Some(Reader::of::<Id>()), 1).unwrap(), b"\xffN1\x03\x07");
+        assert_eq!(encode(&Id::Number(7), Some(Reader::of::<Id>())).unwrap(), b"\xffN1\x03\x07");
     }
 
     #[test]
@@ -92,7 +85,7 @@ mod tests {
         }
         for len in 0..200 {
             let log = Log { level: 1, text: "x".repeat(len) };
-            assert_eq!(decode(&encode(&log, None, 2).unwrap()), Ok(log));
+            assert_eq!(decode(&encode(&log, None).unwrap()), Ok(log));
         }
     }
 
@@ -108,7 +101,7 @@ mod tests {
             #[serde(other)]
             Unknown,
         }
-        assert_eq!(decode(&encode(&Before::Quick, None, 2).unwrap()), Ok(After::Fast));
+        assert_eq!(decode(&encode(&Before::Quick, None).unwrap()), Ok(After::Fast));
     }
 
     #[test]
@@ -121,17 +114,16 @@ mod tests {
             Paid,
         }
         for reader in [None, Some(Reader::of::<Plan>())] {
-            assert_eq!(decode(&encode(&Plan::Free, reader, 2).unwrap()), Ok(Plan::Free));
+            assert_eq!(decode(&encode(&Plan::Free, reader).unwrap()), Ok(Plan::Free));
         }
     }
 
     #[test]
-    fn plain_arguments_keep_their_bytes_for_older_nodes_and_their_limit() {
-        assert_eq!(encode(&7_u32, None, 1).unwrap(), [7]);
-        assert_eq!(encode(&7_u32, Some(Reader::of::<u32>()), 2).unwrap(), [7]);
+    fn plain_arguments_in_one_form_keep_their_bytes_and_their_limit() {
+        assert_eq!(encode(&7_u32, Some(Reader::of::<u32>())).unwrap(), [7]);
         let longest = "x".repeat(ARGUMENT_BYTES_MAX - 3);
-        assert_eq!(decode(&encode(&longest, None, 2).unwrap()), Ok(longest));
+        assert_eq!(decode(&encode(&longest, None).unwrap()), Ok(longest));
         let alike = b"\x00\x01\x00\xffB1".to_vec();
-        assert_eq!(decode(&encode(&alike, None, 1).unwrap()), Ok(alike));
+        assert_eq!(decode(&encode(&alike, Some(Reader::of::<Vec<u8>>())).unwrap()), Ok(alike));
     }
 }

@@ -1,6 +1,6 @@
 //! The trial of a spawned actor's [arguments](super::arguments) on a node that offers its kind.
 //!
-//! Plain arguments keep their bytes, so this works in every format of the table.
+//! Only arguments that are too large for both forms need it.
 
 use std::time::Duration;
 

@@ -9,10 +9,10 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
 use umbel_grants::__private::{Condition, Defect};
-use umbel_grants::{Name, Refusal, SessionId};
+use umbel_grants::{Name, SessionId};
 use umbel_protocol::{NodeId, NodeName};
 
-use crate::log::quorum::format::{decode, encode, encode_as};
+use crate::log::quorum::format::{decode, encode};
 use crate::log::quorum::{Quorum, Wire};
 use crate::table::packet::{
     Answer, LeaderEpoch, Lookup, Packet, Path, Relayed, Renewal, Renewed, Report, Request, Status,
@@ -30,7 +30,7 @@ const LOSSES_MAX: usize = 1024;
 /// The first byte of a packet between voters.
 const OF_VOTER: u8 = 0;
 
-/// The first byte of a relayed packet. All others begin with the version of their format.
+/// The first byte of a relayed packet. All others begin with their version.
 pub(super) const OF_RELAY: u8 = 0xFF;
 
 /// The connections of this node's ownership to those of the other nodes, and to itself.
@@ -197,15 +197,6 @@ impl Links {
         node == self.me.as_str() || node.parse::<NodeName>().is_ok_and(is_linked)
     }
 
-    /// Returns the linked nodes that lack the format of the table.
-    pub(crate) fn refused(&self) -> Vec<NodeName> {
-        self.roster.lock().refused.keys().cloned().collect()
-    }
-
-    fn refuses(&self, node: &NodeName) -> bool {
-        self.roster.lock().refused.contains_key(node)
-    }
-
     /// Changes the status of this node, and announces it if it differs in more than its index.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Status)) {
         let mut roster = self.roster.lock();
@@ -251,13 +242,12 @@ impl Links {
         match &to.via {
             Some(relay) => self.send_relayed(relay, &Relayed::To(to.node.clone(), packet)),
             None if to.node == self.me => self.dispatch(to, packet),
-            None => self.send_bytes(&to.node, encode_as(packet.format(), &packet)),
+            None => self.send_bytes(&to.node, encode(&packet)),
         }
     }
 
     fn send_relayed(&self, to: &NodeName, relayed: &Relayed) -> Result<(), PacketError> {
-        let (Relayed::To(_, packet) | Relayed::From(_, packet)) = relayed;
-        let mut bytes = encode_as(packet.format(), relayed);
+        let mut bytes = encode(relayed);
         bytes.insert(0, OF_RELAY);
         self.send_bytes(to, bytes)
     }
@@ -279,18 +269,6 @@ impl Links {
 
     fn hear(&self, node: &NodeName, status: Status) {
         let (mut roster, leads) = (self.roster.lock(), status.leads.is_some());
-        if roster.shuts_out(&status) {
-            if roster.refuse(Instant::now(), node) {
-                tracing::error!(
-                    target: "umbel", %node, format = roster.own.format,
-                    "a node lacks the format of the ownership table, and gets neither a lease nor a vote: upgrade it"
-                );
-                // It must see the group, or it could form another one.
-                self.announce(&roster, roster.linked.get(node));
-                self.choose_leader(&mut roster);
-            }
-            return;
-        }
         let index = status.index;
         let before = roster.hear(Instant::now(), node.clone(), status);
         self.announce(&roster, roster.linked.get(node).filter(|_| before.is_none()));
@@ -333,10 +311,6 @@ impl Links {
             // Only a node's own link shows that it is present.
             Packet::Status(status) if from.via.is_none() => self.hear(&from.node, status),
             Packet::Status(_) => {}
-            Packet::Request { id, .. } if self.refuses(&from.node) => {
-                let answer = Answer::Refused(Refusal::Invalid);
-                return self.send(from, Packet::Answer { id, answer });
-            }
             Packet::Seek { round } => {
                 let leader = self.leader.borrow().clone();
                 match leader {
@@ -419,7 +393,6 @@ impl Extension for Links {
         let peer = Path::direct(from.name.clone());
         // After a failure, the sender repeats its request, or a follower notices a gap.
         let _ = match &packet[..] {
-            [OF_VOTER | OF_RELAY, ..] if self.refuses(&from.name) => return,
             [OF_VOTER, packet @ ..] => {
                 if let Some(voter) = self.receivers.read().voter.upgrade() {
                     voter.heard(from.name.as_str(), packet);
@@ -441,8 +414,7 @@ impl Extension for Links {
 impl Wire for Arc<Links> {
     fn send(&self, node: &str, mut packet: Vec<u8>) -> bool {
         packet.insert(0, OF_VOTER);
-        node.parse()
-            .is_ok_and(|node| !self.refuses(&node) && self.send_bytes(&node, packet).is_ok())
+        node.parse().is_ok_and(|node| self.send_bytes(&node, packet).is_ok())
     }
 }
 

@@ -8,8 +8,6 @@ use umbel_grants::__private::{Condition, Defect};
 use umbel_grants::{Kind, Name, Refusal, SessionId};
 use umbel_protocol::NodeName;
 
-use crate::log::quorum::format::version_of;
-
 /// A packet from one node to another, or to itself. Its variant is identified by position.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Packet {
@@ -65,20 +63,6 @@ pub(crate) enum Packet {
         session: SessionId,
         defects: BTreeSet<Defect>,
     },
-}
-
-impl Packet {
-    /// Returns the format that the receiver and a relay must have.
-    pub(crate) fn format(&self) -> u8 {
-        match self {
-            Self::Request { request: Request::Propose(command), .. } => version_of([command]),
-            Self::Update { update: Update::Commands { commands, .. }, .. } => version_of(commands),
-            Self::Update { update: Update::Snapshot { offset: 0, part, .. }, .. } => {
-                version_of([part])
-            }
-            _ => 1,
-        }
-    }
 }
 
 /// A request to renew [loans](crate::holding::loan).
@@ -149,12 +133,6 @@ pub(crate) struct Status {
     pub(crate) away_seconds: Vec<(NodeName, u64)>,
     /// The epochs of the node's shards that have given a [loan](crate::holding::loan). The leader moves none of them.
     pub(crate) lending: Vec<u64>,
-    /// The newest format of the table that the node has.
-    pub(crate) format_max: u8,
-    /// The format of the node's copy of the table.
-    pub(crate) format: u8,
-    /// True if the cluster has had no node with an older format since it was formed. Nodes copy it from their leader.
-    pub(crate) is_new: bool,
     /// True while the runtime of the node's application is late or hung.
     pub(crate) is_late: bool,
     /// The time for which that runtime has made no progress, once its revocable shards should move.

@@ -3,10 +3,12 @@
 use std::collections::VecDeque;
 
 use tokio::sync::watch;
-use umbel_grants::{Changed, Command, CommandV2, Grants, Purpose, Refusal};
+use umbel_grants::{Changed, Grants, Purpose, Refusal};
 
 use crate::log::quorum::Table;
-use crate::log::quorum::format::{Unreadable, decode, encode, encode_as, version_of};
+use crate::log::quorum::format::encode;
+use crate::migrate::{self, Replayed};
+use crate::table::encoding::{decode_command, decode_snapshot, encode_snapshot};
 use crate::table::packet::Update;
 
 /// Number of commands that are kept for followers. One that lacks more gets a snapshot.
@@ -19,6 +21,8 @@ const UPDATE_BYTES: usize = 12 << 10;
 #[derive(Default)]
 pub(crate) struct Replicated {
     pub(crate) grants: Grants,
+    /// True once the log has had its [raise](migrate). No command from before it goes to a follower.
+    is_raised: bool,
     recent: VecDeque<Vec<u8>>,
     /// Notified after each command.
     pub(crate) applied: watch::Sender<()>,
@@ -26,62 +30,31 @@ pub(crate) struct Replicated {
     pub(crate) replan: watch::Sender<()>,
 }
 
-/// A command of any format.
-pub(crate) enum AnyCommand {
-    V1(Command),
-    V2(CommandV2),
-}
-
-impl AnyCommand {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        match self {
-            Self::V1(command) => encode(command),
-            Self::V2(command) => encode_as(2, command),
-        }
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
-        match version_of([bytes]) {
-            1 => decode(bytes).map(Self::V1),
-            _ => decode(bytes).map(Self::V2),
-        }
-    }
-}
-
-impl From<Command> for AnyCommand {
-    fn from(command: Command) -> Self {
-        Self::V1(command)
-    }
-}
-
-impl From<CommandV2> for AnyCommand {
-    fn from(command: CommandV2) -> Self {
-        Self::V2(command)
-    }
-}
-
 /// Applies an encoded command to a copy of the table.
 pub(crate) fn apply(grants: &mut Grants, index: u64, command: &[u8]) -> Result<Changed, Refusal> {
-    match AnyCommand::decode(command) {
-        Ok(AnyCommand::V1(command)) => grants.apply(index, command),
-        Ok(AnyCommand::V2(command)) => grants.apply_v2(index, command),
-        Err(_) => Err(grants.skip(index)),
-    }
-}
-
-/// Reads a snapshot of any format.
-pub(crate) fn restore(snapshot: &[u8]) -> Result<Grants, Unreadable> {
-    match version_of([snapshot]) {
-        1 => decode(snapshot),
-        _ => decode(snapshot).map(|(grants, facts)| Grants::with_facts(grants, facts)),
+    match decode_command(command) {
+        Some(command) => grants.apply(index, command),
+        None => Err(grants.skip(index)),
     }
 }
 
 impl Replicated {
-    /// Returns whether a command may enter the log. Any of a later format shuts older nodes out, which only a raise may do.
-    pub(crate) fn admits(&self, command: &[u8]) -> bool {
-        version_of([command]) <= self.grants.format()
-            || matches!(AnyCommand::decode(command), Ok(AnyCommand::V2(CommandV2::Raise)))
+    /// Begins a log with a table of the current format.
+    pub(crate) fn of(grants: Grants) -> Self {
+        Self { grants, is_raised: true, ..Self::default() }
+    }
+
+    /// Returns whether the table has the current format. A leader serves only such a table.
+    pub(crate) fn is_raised(&self) -> bool {
+        self.is_raised
+    }
+
+    /// Returns the table in the current format, without its log.
+    pub(crate) fn into_raised(mut self) -> Grants {
+        if !self.is_raised {
+            migrate::raise(&mut self.grants);
+        }
+        self.grants
     }
 
     /// Returns the next updates for a copy at the index `after`, and the index that they lead to.
@@ -114,6 +87,12 @@ impl Replicated {
 
 impl Table for Replicated {
     fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
+        if !self.is_raised {
+            match migrate::replay(&mut self.grants, index, decode_command(command)) {
+                Replayed::Old(refusal) => return encode(&refusal),
+                Replayed::Raised => self.is_raised = true,
+            }
+        }
         if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
@@ -133,14 +112,15 @@ impl Table for Replicated {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        match self.grants.facts() {
-            None => encode(&self.grants),
-            Some(facts) => encode_as(2, &(&self.grants, facts)),
-        }
+        if self.is_raised { encode_snapshot(&self.grants) } else { migrate::snapshot(&self.grants) }
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {
-        self.grants = restore(snapshot).map_err(|why| why.to_string())?;
+        let old = migrate::restore(snapshot);
+        let is_raised = old.is_none();
+        let grants = old.unwrap_or_else(|| decode_snapshot(snapshot));
+        self.grants = grants.map_err(|why| why.to_string())?;
+        self.is_raised = is_raised;
         self.recent.clear();
         Ok(())
     }

@@ -11,10 +11,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 use umbel_grants::{Command, Refusal};
 
 use crate::clean_up::on_drop;
-use crate::log::quorum::format::encode;
+use crate::table::encoding::encode_command;
 use crate::table::links::Links;
 use crate::table::packet::{Answer, Packet, Path, Request};
-use crate::table::replicated::AnyCommand;
 use crate::table::seeker::ROUND;
 
 /// Time after which an answer counts as lost. The leader gives up earlier.
@@ -129,9 +128,8 @@ impl Links {
     }
 
     /// Repeats a command until a leader decides it.
-    pub(crate) async fn decide(&self, command: impl Into<AnyCommand>) -> Result<u64, Refusal> {
-        let command = command.into();
-        self.retry(|| Request::Propose(command.encode())).await
+    pub(crate) async fn decide(&self, command: Command) -> Result<u64, Refusal> {
+        self.retry(|| Request::Propose(encode_command(&command))).await
     }
 
     /// Repeats the report of an owned actor until a leader decides it.
@@ -146,7 +144,7 @@ impl Links {
             return Answer::NotExecuted;
         };
         loop {
-            match self.ask(Request::Propose(encode(&command))).await {
+            match self.ask(Request::Propose(encode_command(&command))).await {
                 Answer::NotExecuted if Instant::now() < until => sleep(RETRY_INTERVAL).await,
                 answer => return answer,
             }

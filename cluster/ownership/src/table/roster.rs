@@ -12,7 +12,6 @@ use umbel_grants::SESSIONS_MAX;
 use umbel_protocol::{NodeId, NodeName};
 
 pub(crate) use self::belonging::Leadership;
-use crate::table::compat::AUTOMATIC_FORMAT_MAX;
 use crate::table::packet::{Absence, LeaderEpoch, Path, Status};
 
 /// Time without a status after which a node counts as absent.
@@ -37,8 +36,6 @@ pub(crate) struct Roster {
     is_unchecked: bool,
     /// The nodes that have been heard on their current link, even if they are silent now.
     once_heard: BTreeSet<NodeName>,
-    /// The time of the last status of each node that lacks the format of the table. These nodes count as absent.
-    pub(crate) refused: BTreeMap<NodeName, Instant>,
     /// The incarnations that were present, and no longer are.
     lost: BTreeMap<NodeId, Absence>,
     /// The best answer in the current round of seeking.
@@ -81,7 +78,6 @@ pub(crate) enum Outage {
 impl Roster {
     pub(crate) fn new(me: NodeName) -> Self {
         let (own, linked, heard, lost, best, detour, last_leader, recovery) = Default::default();
-        let refused = BTreeMap::new();
         let once_heard = BTreeSet::new();
         Self {
             me,
@@ -93,7 +89,6 @@ impl Roster {
             accepted: None,
             is_unchecked: false,
             once_heard,
-            refused,
             lost,
             best,
             detour,
@@ -161,25 +156,8 @@ impl Roster {
         }
         let known = self.recovery.into_iter().chain(status.recovery);
         self.recovery = known.max_by_key(|it| it.number);
-        self.own.is_new &= status.format_max >= AUTOMATIC_FORMAT_MAX;
-        self.refused.remove(&node);
         self.once_heard.insert(node.clone());
         self.heard.insert(node, (now, status)).map(|(_, before)| before)
-    }
-
-    /// Returns whether a node with this status lacks the format of this node's table.
-    ///
-    /// A node of another group has another table. So has one that leads, for example by a shared log that was restored.
-    pub(crate) fn shuts_out(&self, status: &Status) -> bool {
-        status.format_max < self.own.format
-            && status.leads.is_none()
-            && status.group.is_none_or(|group| Some(group) == self.own.group)
-    }
-
-    /// Counts a linked node as absent, although it was heard. Returns `false` if it is refused already.
-    pub(crate) fn refuse(&mut self, now: Instant, node: &NodeName) -> bool {
-        self.heard.remove(node);
-        self.refused.insert(node.clone(), now).is_none()
     }
 
     /// Records a link, and forgets any other incarnation of the node.
@@ -197,7 +175,6 @@ impl Roster {
             self.heard.remove(&peer.name);
             self.outsiders.remove(&peer.name);
             self.once_heard.remove(&peer.name);
-            self.refused.remove(&peer.name);
             self.lose(peer.clone());
             self.detour.take_if(|it| it.path.via.as_ref() == Some(&peer.name));
         }
@@ -210,7 +187,6 @@ impl Roster {
             silent.filter_map(|(node, _)| self.linked.get(&node).cloned()).collect();
         silent.into_iter().for_each(|node| self.lose(node));
         self.outsiders.retain(|_, (at, _)| now - *at < SILENCE_MAX);
-        self.refused.retain(|_, at| now - *at < SILENCE_MAX);
         self.detour.take_if(|it| now - it.at >= SILENCE_MAX);
     }
 
@@ -281,8 +257,6 @@ impl Roster {
         let (path, status) = self.leader()?;
         let leader_epoch = status.leads?;
         let status = status.clone();
-        // A leader behind a relay may not know this node's format.
-        self.own.is_new = self.status(&path.node).unwrap_or(&self.own).is_new;
         self.last_leader = Some((path.node.clone(), status));
         Some((path, leader_epoch))
     }

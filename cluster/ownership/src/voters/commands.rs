@@ -47,9 +47,9 @@ pub enum VoterError {
     NoQuorum,
     /// This node reaches the leader only by a relay. Nothing was changed.
     #[error("the leader {0} is not linked with this node: ask there")]
-    OldLeader(String),
+    LeaderNotLinked(String),
     /// The table has no room for the change. The voters were not changed.
-    #[error("the table is full: stop an actor first")]
+    #[error("the table lists too many removed nodes: admit one first")]
     Full,
     /// The change was not complete in time. It may still take effect.
     #[error("the change was not complete within {CHANGE_TIMEOUT:?}; it may still take effect")]
@@ -174,7 +174,7 @@ impl Nodes {
     fn of(shared: &Shared) -> Result<Self, VoterError> {
         let (path, _) = shared.links.leader.borrow().clone().ok_or(VoterError::NoQuorum)?;
         if !shared.links.read(|roster| roster.has_heard(&path.node)) {
-            return Err(VoterError::OldLeader(path.node.to_string()));
+            return Err(VoterError::LeaderNotLinked(path.node.to_string()));
         }
         Ok(Self { leader: path.node, states: states(shared) })
     }

@@ -7,12 +7,12 @@ use thiserror::Error;
 use umbel_actors::System;
 use umbel_actors::storage::Storage;
 use umbel_derive::DebugAsDisplay;
-use umbel_grants::{CommandV2, Grants, Kind, Purpose, Setting};
+use umbel_grants::{Command, Grants, Kind, Purpose, Setting};
 
 use crate::log::quorum::{Recovery, RecoveryError};
 use crate::log::voter_file;
-use crate::table::compat;
-use crate::table::replicated::{AnyCommand, Replicated};
+use crate::table::encoding::encode_command;
+use crate::table::replicated::Replicated;
 
 /// Number of commands that the disk is assumed to lack at most, if the wall clock is wrong.
 const MARGIN: u64 = 1 << 32;
@@ -54,9 +54,6 @@ pub enum RecoverError {
     /// The floor of the epochs is out of range. The storage was not changed.
     #[error("the floor of the epochs must be at most {FLOOR_MAX}")]
     Floor,
-    /// The table has no room for the record of the recovery. The storage was not changed.
-    #[error("the table is full, so it cannot record a recovery: choose another disk")]
-    Full,
     /// The file could not be read or replaced. It is either the old or the recovered one.
     #[error("cannot use the disk of this voter: {0}")]
     Storage(#[source] Box<dyn Error + Send + Sync>),
@@ -104,7 +101,7 @@ impl Survivor {
     #[must_use]
     pub fn spawned(&self) -> usize {
         let rows = self.table().rows().iter();
-        let kept = rows.filter(|(key, row)| !key.is_note() && row.outlives_its_node());
+        let kept = rows.filter(|(key, row)| !key.is_reserved() && row.outlives_its_node());
         kept.filter(|(_, row)| matches!(row.purpose, Purpose::Placed { kind: Kind::Actor(_), .. }))
             .count()
     }
@@ -128,21 +125,13 @@ impl Survivor {
             return Err(RecoverError::Floor);
         }
         self.recovery.raise_index(floor);
-        self.set_floor(floor)?;
+        // By the floor, the other old disks learn that they are outdated. The table takes it only after a raise.
+        for command in [Command::Raise, Command::Set(Setting::Floor(floor))] {
+            self.recovery.execute(&encode_command(&command));
+        }
         // The old sessions stay, so their names are free only after their leases.
         self.recovery.finish(system.random()).await.map_err(RecoverError::of)?;
         Ok(floor)
-    }
-
-    /// Records the floor, by which the other old disks learn that they are outdated.
-    fn set_floor(&mut self, floor: u64) -> Result<(), RecoverError> {
-        let setting = Setting::Floor(floor);
-        if self.table().format() == 1 {
-            compat::put_note(&mut self.recovery, &setting);
-        } else {
-            self.recovery.execute(&AnyCommand::V2(CommandV2::Set(setting)).encode());
-        }
-        if self.table().settings().floor == floor { Ok(()) } else { Err(RecoverError::Full) }
     }
 
     fn table(&self) -> &Grants {

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use umbel_ownership::{Kind, OwnershipError, Placed};
 
-use crate::actors::{Order, SCOUT, Scout};
+use crate::actors::{Order, Scout};
 use crate::cluster::{Cluster, Member};
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -21,6 +21,11 @@ struct Log {
     text: String,
 }
 
+/// Returns a text that is too long for both forms, so that a node with the kind must choose one.
+fn long() -> String {
+    "x".repeat(3000)
+}
+
 /// Spawns an actor that starts only if it gets these very arguments.
 async fn spawn<A>([_, b, c]: &[Member; 3], name: &'static str, arguments: A)
 where
@@ -34,26 +39,23 @@ where
 }
 
 #[tokio::test(start_paused = true)]
-async fn arguments_that_need_names_arrive_in_each_format_and_do_not_raise_it() {
-    for format in [1, 2] {
-        let (_cluster, members) = Cluster::of_three().await;
-        members[0].owned.raise_format(format).await.unwrap();
-        spawn(&members, "plain", Task::Rest).await;
-        spawn(&members, "value", Task::Run(json!({ "laps": 3 }))).await;
-        spawn(&members, "too long for both forms", json!("x".repeat(3000))).await;
-        // At this length, the bytes by position are those of another value.
-        spawn(&members, "tagged", Log { level: 1, text: "x".repeat(72) }).await;
-        assert_eq!(members[2].owned.format(), format);
-    }
+async fn arguments_that_need_names_arrive() {
+    let (_cluster, members) = Cluster::of_three().await;
+    spawn(&members, "plain", Task::Rest).await;
+    spawn(&members, "value", Task::Run(json!({ "laps": 3 }))).await;
+    spawn(&members, "too long for both forms", json!(long())).await;
+    // At this length, the bytes by position are those of another value.
+    spawn(&members, "tagged", Log { level: 1, text: "x".repeat(72) }).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_spawn_succeeds_although_no_node_with_the_kind_answers() {
     let (_cluster, [a, b, c]) = Cluster::of_three().await;
-    b.owned.offer(&SCOUT, Scout).await.unwrap();
+    let kind = Kind::<String, Order>::new("long");
+    b.owned.offer(&kind, |_| Scout(false)).await.unwrap();
     b.crash().await;
-    let scout = c.owned.spawn(&SCOUT, false, Placed::named("scout")).await.unwrap();
-    a.owned.offer(&SCOUT, Scout).await.unwrap();
+    let scout = c.owned.spawn(&kind, long(), Placed::named("scout")).await.unwrap();
+    a.owned.offer(&kind, |it| Scout(it != long())).await.unwrap();
     assert_eq!(scout.ask(Order::Where).await.unwrap().0, "a");
 }
 
@@ -73,7 +75,8 @@ async fn a_spawn_that_races_with_the_first_offer_gets_its_names() {
         let kind = Kind::<Value, Order>::new("early");
         let spawn = async {
             loop {
-                match members[spawning].owned.spawn(&kind, json!(1), Placed::named("early")).await {
+                let (owned, placed) = (&members[spawning].owned, Placed::named("early"));
+                match owned.spawn(&kind, json!(long()), placed).await {
                     Err(OwnershipError::NotOffered(_)) => {
                         tokio::time::sleep(std::time::Duration::from_millis(1)).await
                     }

@@ -104,8 +104,7 @@ async fn an_option_that_cannot_change_is_refused_and_the_entities_go_on() {
 #[tokio::test(start_paused = true)]
 async fn without_another_node_withdrawn_actors_stop_until_the_next_offer() {
     let (_cluster, [a, ..]) = &Cluster::of_three().await;
-    for (round, format) in [(1, 1), (2, 1), (3, 2), (4, 2)] {
-        a.owned.raise_format(format).await.unwrap();
+    for round in 1..=4 {
         let fee = Arc::new(round);
         let entities = load(&a.owned, options(fee.clone()).workers(round as u16)).await;
         let singleton = Declaration::singleton("clerk", move || Clerk(round)).unwrap();
@@ -118,14 +117,13 @@ async fn without_another_node_withdrawn_actors_stop_until_the_next_offer() {
         assert_eq!(unload(&a.owned, singleton).await, [""; 0]);
         assert!(carts.ask(0, |reply| Call(0, reply)).await.unwrap_err().was_not_handled());
         assert!(clerk.fee().await.unwrap_err().was_not_handled());
-        assert_eq!(a.owned.format(), format);
-        until(async || format == 1 || Arc::strong_count(&fee) == 1).await;
+        until(async || Arc::strong_count(&fee) == 1).await;
     }
     assert!(a.node.leave(30 * SECOND).await.is_clean());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_withdrawal_outlasts_its_deadline_and_a_raise_and_shards_return_after_an_offer() {
+async fn a_withdrawal_outlasts_its_deadline_and_shards_return_after_an_offer() {
     let (_cluster, [a, b, _]) = &Cluster::of_three().await;
     let first = load(&a.owned, options(1).move_states()).await;
     let carts = carts(&a.owned).await;
@@ -134,7 +132,7 @@ async fn a_withdrawal_outlasts_its_deadline_and_a_raise_and_shards_return_after_
     assert!(answer == (1, 1) && losses[0].contains("in time"), "{answer:?} {losses:?}");
     let held = || carts.holders().iter().flatten().filter(|it| it.node == a.node.id()).count();
     sleep(70 * SECOND).await;
-    assert_eq!((held(), a.owned.format(), call(&carts, 0, 0).await), (0, 2, (2, 2)));
+    assert_eq!((held(), call(&carts, 0, 0).await), (0, (2, 2)));
     load(&a.owned, options(3).move_states()).await;
     until(async || held() == 2).await;
 }

@@ -168,5 +168,5 @@ async fn a_recovery_refuses_a_disk_that_has_never_voted_and_a_floor_out_of_range
 
 /// Compiles only while these futures are `Sync`, as they were released.
 fn _requests_are_sync(owned: &umbel_ownership::Ownership) -> impl Sync {
-    (owned.holder("a"), owned.stop("a"), owned.set_voter_count(3), owned.raise_format(2))
+    (owned.holder("a"), owned.stop("a"), owned.set_voter_count(3))
 }

@@ -196,16 +196,7 @@ async fn work(host: &Host, node: &Node, table: Table) {
     tokio::join!(
         persist(&stage, || alarms::declare(host, &application.owned)),
         application.run(|| !host.faults_are_over()),
-        raise_format(host, &stage, &application.owned),
     );
-}
-
-/// Raises the format of the table among the faults, in one of seven processes.
-async fn raise_format(host: &Host, stage: &Stage, owned: &Ownership) {
-    if host.seed().is_multiple_of(7) {
-        sleep(PAUSE * (owned.node().system().random() % 100) as u32).await;
-        persist(stage, || owned.raise_format(2)).await;
-    }
 }
 
 /// Repeats a step until it succeeds.

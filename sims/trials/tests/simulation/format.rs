@@ -1,4 +1,5 @@
-//! A raise of the table's format under faults, while nodes declare kinds and change settings.
+//! The first start of a cluster under faults, while nodes declare kinds and change settings. A new cluster has voters, and
+//! one of an earlier release has left a shared log of format 1.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -7,10 +8,13 @@ use std::time::Duration;
 use tokio::time::sleep;
 use umbel::Node;
 use umbel::durable::StoreLog;
-use umbel_grants::{Command, Grants};
+use umbel_actors::codec;
+use umbel_grants::{self as grants, Command, Enrolment, Grants, Name, Policy, SessionId};
+use umbel_ownership::__private::Write;
 use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
-use umbel_ownership::{Kind, Ownership};
+use umbel_ownership::{Kind, Ownership, SharedLog};
+use umbel_protocol::{Incarnation, NodeId, Profile};
 use umbel_sims::Faults;
 use umbel_sims::Host;
 use umbel_sims::World;
@@ -35,22 +39,21 @@ struct Copies {
     violation: Option<String>,
 }
 
+/// True once the database has the old log.
+#[derive(Default)]
+struct HasOldLog(bool);
+
 #[derive(Debug)]
 struct Witness(Host);
 
 impl Probe for Witness {
     fn applied(&self, table: &Grants, _: Option<Command>) {
-        self.applied_v2(table);
-    }
-
-    fn applied_v2(&self, table: &Grants) {
         let copies = self.0.oracle::<Copies>();
         let Copies { tables, violation } = &mut *copies.lock();
         let mut offers = BTreeMap::new();
         let has_rivals = table.sessions().values().any(|session| {
             let node = &session.enrolment.node.name;
-            let mut kinds = session.kinds.iter().filter(|it| !it.is_label());
-            kinds.any(|kind| *offers.entry(kind).or_insert(node) != node)
+            session.kinds.iter().any(|kind| *offers.entry(kind).or_insert(node) != node)
         });
         if has_rivals {
             violation.get_or_insert(format!("a kind has two types: {table:?}"));
@@ -78,13 +81,66 @@ async fn until_ok<T, E, F: Future<Output = Result<T, E>>>(step: impl Fn() -> F) 
     }
 }
 
-/// Joins a cluster with voters, or for an odd seed one with a shared log.
+/// Returns the commands of a log of format 1. A node offers the kind `a` with types of its own, and balancing is paused.
+fn old_commands() -> Vec<Command> {
+    let enrol = |node: &str, incarnation| {
+        let node = NodeId { name: node.parse().unwrap(), incarnation: Incarnation(incarnation) };
+        let lease = Duration::from_secs(5);
+        Command::Enrol(Enrolment { node, profile: Profile::default(), lease, inbox: 0 })
+    };
+    let offer = |session, kind: &str| Command::Offer {
+        session: SessionId(session),
+        kind: grants::Kind::Actor(Name::cut(kind)),
+    };
+    let (name, kind) = (Name::cut("$umbel/balancing-paused"), Name::cut("$umbel/clerk/5"));
+    vec![
+        Command::Lead { group: 1 },
+        enrol("old", 1),
+        offer(2, "$umbel/type/1/aaf63dc4c8601ec8c/0000002a/u64/Old"),
+        offer(2, "a"),
+        enrol("umbel-clerk", 0),
+        offer(5, "$umbel/clerk/5"),
+        Command::Spawn { name, kind, arguments: Vec::new(), policy: Policy::default() },
+    ]
+}
+
+/// Makes one attempt to store that log. Returns whether it has succeeded.
+async fn store_old_log(host: &Host, node: &Node) -> bool {
+    let hex = |command: &Command| {
+        let mut bytes = vec![1];
+        codec::encode(command, &mut bytes, usize::MAX).unwrap();
+        bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+    };
+    let batch: Vec<_> = old_commands().iter().map(hex).collect();
+    let (old, new) = (node.system().random().cast_signed(), node.system().random().cast_signed());
+    let head = serde_json::json!({
+        "format": 1, "cluster": node.cluster().as_str(), "stamp": new, "leader": "old",
+        "reach": 1, "is_vacant": false, "index": batch.len(), "batches": 1,
+    });
+    let (batch, head) = (serde_json::json!(batch).to_string(), head.to_string());
+    let records = vec![("0".into(), batch.into()), ("head".into(), head.into())];
+    let (log, write) = (StoreLog::new(host.store()), Write { old, new, records });
+    log.claim(old).await.is_ok() && log.write(&write).await.is_ok()
+}
+
+fn has_voters(seed: u64) -> bool {
+    seed.is_multiple_of(2)
+}
+
 async fn join(host: &Host, node: &Node, seed: u64) -> Ownership {
+    let has_old_log = || host.oracle::<HasOldLog>().lock().0;
+    while !has_voters(seed) && !has_old_log() {
+        if host.number() == 0 && store_old_log(host, node).await {
+            host.oracle::<HasOldLog>().lock().0 = true;
+        }
+        sleep(PAUSE).await;
+    }
     until_ok(|| {
         let builder = Ownership::builder(node).probe(Witness(host.clone()));
-        match seed % 2 {
-            0 => builder.start(),
-            _ => builder.shared_log(StoreLog::new(host.store())).start(),
+        if has_voters(seed) {
+            builder.start()
+        } else {
+            builder.shared_log(StoreLog::new(host.store())).start()
         }
     })
     .await
@@ -106,12 +162,14 @@ async fn compete(host: Host, node: Node, seed: u64) {
 async fn operate(host: Host, node: Node, seed: u64) -> Checked<()> {
     let owned = join(&host, &node, seed).await;
     sleep(PAUSE * (node.system().random() % 20) as u32).await;
-    tokio::join!(until_ok(|| owned.pause_balancing()), until_ok(|| owned.raise_format(2)));
+    if has_voters(seed) {
+        until_ok(|| owned.pause_balancing()).await;
+    }
     host.wait_for_end_of_faults().await;
     // Each node shows its copy after this command.
     until_ok(|| owned.set_voter_count(3)).await;
     sleep(PAUSE).await;
-    assert_eq!((owned.format(), owned.is_balancing_paused()), (2, true));
+    assert!(owned.is_balancing_paused());
     Ok(())
 }
 

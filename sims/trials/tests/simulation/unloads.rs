@@ -135,17 +135,13 @@ impl Instance {
 
     async fn unload(self, owned: &Ownership, within: Duration) -> Vec<String> {
         let until = Instant::now() + within;
-        let format = owned.format();
         // In a shutdown the durable actors stay callable for other modules, until the system stops them.
         let is_ending = owned.node().system().is_ending();
         let others = join_all(self.declarations.iter().map(|it| it.withdraw(owned, until)));
         let (others, mut losses) = tokio::join!(others, self.accounts.stop(until));
         losses.extend(others.concat());
-        sometimes!(losses.is_empty() && format == 1, "an unload is clean in format 1");
-        sometimes!(losses.is_empty() && format == 2, "an unload is clean in format 2");
-        // In format 1, a move that was planned before the withdrawal can follow it.
-        let has_ended = losses.is_empty() && format == 2;
-        self.resources.has_ended.store(has_ended && !is_ending, Ordering::Relaxed);
+        sometimes!(losses.is_empty(), "an unload is clean");
+        self.resources.has_ended.store(losses.is_empty() && !is_ending, Ordering::Relaxed);
         losses
     }
 }
@@ -176,11 +172,6 @@ async fn change(host: Host, node: Node, run: Run) -> Result<(), Failure> {
             assert!(run == Run::Faulty || losses.is_empty(), "{losses:?}");
         } else if let Some(old) = loaded.replace(Instance::load(&host, &owned, &durables).await) {
             old.retire(&owned).await;
-        }
-        // Chance alone often leaves a run without an unload in one of the formats.
-        if (draw(20) == 0 && run == Run::Faulty) || host.now() > 8 * SECOND {
-            // This fails while a node is away.
-            let _ = owned.raise_format(2).await;
         }
         sleep(draw(4) * SECOND / 2).await;
     }

@@ -10,8 +10,9 @@ use tokio::time::{Instant, sleep};
 use umbel::cluster::{Identity, MemoryNetwork, Observe, Permission};
 use umbel::durable::store::{Commit, Fence, State, Tables};
 use umbel::durable::{MemoryStore, StoreLog};
-use umbel::ownership::{FormatError, Ownership, OwnershipBuilder, StartError};
+use umbel::ownership::{Ownership, OwnershipBuilder, SharedLog, StartError};
 use umbel::{Context, Node};
+use umbel_ownership::__private::Write;
 
 const SECOND: Duration = Duration::from_secs(1);
 const KIND: &str = "$umbel/ownership";
@@ -21,6 +22,12 @@ const FIXTURE: &str = include_str!("log-1.json");
 
 /// The same log, after a pause of the balancing and a raise to version 2. Never change this file.
 const FIXTURE_2: &str = include_str!("log-2.json");
+
+/// The log of a new cluster in version 3, with the singleton and a pause. Never change this file.
+const FIXTURE_3: &str = include_str!("log-3.json");
+
+/// The batch with the raise of a table to format 2.
+const RAISE: [&str; 1] = ["0200"];
 
 struct Where;
 
@@ -94,6 +101,21 @@ impl Cluster {
         let (b, c) = tokio::join!(cluster.member("b", Some("a")), cluster.member("c", Some("a")));
         sleep(3 * SECOND).await;
         (cluster, [first, b, c])
+    }
+
+    /// Writes the head again and again, as its leader would. Fails if another node claims the log.
+    async fn keep_lead(&self, time: Duration) {
+        let (log, keys) = (StoreLog::new(self.store.clone()), [Arc::from("head")]);
+        let mut old = log.read(&keys).await.unwrap().stamp.unwrap();
+        let (mut head, since) = (self.records()["head"].clone(), Instant::now());
+        while since.elapsed() < time {
+            let new = old + 1;
+            head["stamp"] = new.into();
+            let records = vec![("head".into(), head.to_string().into())];
+            log.write(&Write { old, new, records }).await.unwrap();
+            old = new;
+            sleep(SECOND / 4).await;
+        }
     }
 
     async fn refusal(&self) -> String {
@@ -239,38 +261,83 @@ async fn a_log_of_version_1_opens_with_its_rows_and_its_epochs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_of_version_1_rises_only_on_command_and_stays_raised_when_it_is_restored() {
+async fn a_log_of_version_1_is_raised_by_the_first_command_and_stays_raised_when_it_is_restored() {
     let cluster = Cluster::with(serde_json::from_str(FIXTURE).unwrap());
-    let format = || cluster.records()["head"]["format"].clone();
+    let backup = cluster.store.tables().clone();
+    let old = cluster.records();
+    let version = || cluster.records()["head"]["format"].clone();
     let x = cluster.member("x", None).await;
+    // No release 0.1 uses a log of version 3.
+    assert_eq!(version(), 3);
+    assert_eq!(cluster.records()["6"], Value::from(RAISE));
+    assert!(["table", "0", "5"].into_iter().all(|key| cluster.records()[key] == old[key]));
+
     x.owned.pause_balancing().await.unwrap();
-    sleep(90 * SECOND).await;
-    let older = cluster.node("y", Some("x")).await;
-    cluster.builder(&older).format_max(1).start().await.unwrap();
-    assert_eq!(x.owned.raise_format(2).await, Err(FormatError::OldNodes(vec!["y".into()])));
-    older.leave(30 * SECOND).await;
-    sleep(3 * SECOND).await;
-    assert_eq!(format(), 1);
-
-    let (backup, holder) = (cluster.store.tables().clone(), x.ask().await);
-    x.owned.raise_format(2).await.unwrap();
-    assert_eq!((format(), x.ask().await), (2.into(), holder.clone()));
-    let older = cluster.builder(&cluster.node("z", Some("x")).await).format_max(1);
-    assert!(matches!(older.start().await, Err(StartError::Format(2))));
-
+    let (_, epoch) = x.ask().await;
     *cluster.store.tables() = backup;
     sleep(20 * SECOND).await;
-    assert!(x.ask().await.1 > holder.1 && x.owned.is_balancing_paused());
-    assert_eq!(format(), 2);
+    assert!(x.ask().await.1 > epoch && x.owned.is_balancing_paused());
+    assert_eq!(version(), 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_of_version_2_opens_with_its_rows_and_its_settings() {
+async fn wherever_a_leader_has_ended_in_the_raise_nodes_that_start_at_once_complete_it() {
+    // The leader has claimed the log, has also written the head, or has also written the raise.
+    for (version, raises) in [(1_u8, 0_u64), (3, 0), (3, 1)] {
+        let mut records: BTreeMap<Arc<str>, Value> = serde_json::from_str(FIXTURE).unwrap();
+        let (head, index) = (records.get_mut("head").unwrap(), 1030 + raises);
+        head["format"] = Value::from(version);
+        head["index"] = Value::from(index);
+        head["batches"] = Value::from(6 + raises);
+        if raises == 1 {
+            records.insert("6".into(), Value::from(RAISE));
+        }
+        let cluster = Cluster::with(records);
+        let nodes = [("x", None), ("y", Some("x")), ("z", Some("x"))];
+        let members = join_all(nodes.map(|(name, seed)| cluster.member(name, seed))).await;
+        let answers = join_all(members.iter().map(Member::ask)).await;
+        assert!(answers.iter().all(|it| *it == answers[0] && it.1 > index), "{answers:?}");
+        let raises = cluster.records().into_values().filter(|it| *it == Value::from(RAISE));
+        assert_eq!(raises.count(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_an_old_node_leads_by_the_log_a_new_one_waits_and_says_what_to_do() {
     let cluster = Cluster::with(serde_json::from_str(FIXTURE_2).unwrap());
-    let owned = cluster.builder(&cluster.node("b", None).await).start().await.unwrap();
-    assert_eq!(owned.holder("where").await.unwrap().unwrap().node.name.as_str(), "x");
-    assert_eq!((owned.format(), owned.is_balancing_paused()), (2, true));
+    let (why, ()) = tokio::join!(cluster.refusal(), cluster.keep_lead(12 * SECOND));
+    assert!(why.contains("node x leads by it") && why.contains("stop all old nodes"), "{why}");
     assert_eq!(cluster.records()["head"]["format"], 2);
+
+    let builder = cluster.builder(&cluster.node("y", None).await);
+    let (owned, ()) = tokio::join!(builder.start(), cluster.keep_lead(20 * SECOND));
+    let owned = owned.unwrap();
+    // The old node may still run its singleton, until its lease has ended.
+    sleep(4 * SECOND).await;
+    assert_eq!(owned.holder("where").await.unwrap().unwrap().node.name.as_str(), "x");
+    sleep(4 * SECOND).await;
+    assert!(owned.holder("where").await.unwrap().is_none());
+    assert_eq!(cluster.records()["head"]["format"], 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_of_version_2_or_3_opens_with_its_rows_and_its_settings() {
+    for fixture in [FIXTURE_2, FIXTURE_3] {
+        let cluster = Cluster::with(serde_json::from_str(fixture).unwrap());
+        let owned = cluster.builder(&cluster.node("b", None).await).start().await.unwrap();
+        assert_eq!(owned.holder("where").await.unwrap().unwrap().node.name.as_str(), "x");
+        assert!(owned.is_balancing_paused());
+        assert_eq!(cluster.records()["head"]["format"], 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_of_a_new_cluster_begins_with_the_raise() {
+    let cluster = Cluster::default();
+    cluster.member("a", None).await;
+    let records = cluster.records();
+    assert_eq!(records["0"], Value::from(RAISE));
+    assert!(records["head"]["format"] == 3 && records["head"]["epoch"] == 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -278,7 +345,8 @@ async fn a_new_node_that_takes_a_log_over_records_its_epoch_and_the_nodes_that_i
     let cluster = Cluster::with(serde_json::from_str(FIXTURE).unwrap());
     let index = cluster.records()["head"]["index"].as_u64().unwrap();
     let x = cluster.member("x", None).await;
-    assert_eq!(cluster.records()["head"]["epoch"], index + 1);
+    // The raise comes first.
+    assert_eq!(cluster.records()["head"]["epoch"], index + 2);
     let replaced = cluster.records()["head"]["replaced"].clone();
     assert!(matches!(&replaced.as_array().unwrap()[..], [Value::String(a)] if a.starts_with("a#")));
     // A follower that succeeds its leader replaces no node.
@@ -301,25 +369,23 @@ async fn a_node_that_renews_its_lease_is_not_listed_as_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operator_pauses_balancing_and_raises_the_format_without_voters() {
+async fn an_operator_pauses_balancing_without_voters() {
     let cluster = Cluster::default();
     let identity = Identity::new("shop".parse().unwrap(), "a".parse().unwrap());
-    let observe =
-        Observe::new().without_socket().allow(Permission::Balancing).allow(Permission::Format);
+    let observe = Observe::new().without_socket().allow(Permission::Balancing);
     let node = Node::builder().transport(cluster.network.transport(identity)).observe(observe);
     let node = node.listen("a").start().await.unwrap();
     let owned = cluster.builder(&node).start().await.unwrap();
-    for (change, name) in [("pause_balancing", "balancing"), ("raise_format", "2")] {
-        let request = serde_json::json!({"v": 1, "change": change, "name": name, "confirm": name});
-        node.observer().unwrap().ask(&request.to_string()).await;
-    }
-    assert_eq!((owned.format(), owned.is_balancing_paused()), (2, true));
+    let (change, name) = ("pause_balancing", "balancing");
+    let request = serde_json::json!({"v": 1, "change": change, "name": name, "confirm": name});
+    node.observer().unwrap().ask(&request.to_string()).await;
+    assert!(owned.is_balancing_paused());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_is_newer_foreign_or_damaged_is_refused_with_that_reason_and_not_changed() {
     for (field, value, reason) in [
-        ("format", Value::from(3), "the log has format 3"),
+        ("format", Value::from(4), "the log has format 4"),
         ("cluster", Value::from("bank"), "the log belongs to cluster bank"),
         ("batches", Value::from(1000), "a batch is missing"),
         ("batches", Value::from(u32::MAX), "too many batches"),

@@ -12,7 +12,7 @@ struct Nodes {
     cuts: Vec<(usize, usize)>,
     without_store: Vec<usize>,
     /// The nodes that send no reports.
-    old: Vec<usize>,
+    silent: Vec<usize>,
     dead: Vec<usize>,
 }
 
@@ -21,9 +21,9 @@ impl Nodes {
         let mut cluster = Cluster::default();
         let ids = (0..count).map(|it| cluster.join(&format!("n{it}"), "")).collect();
         cluster.settle(0.0);
-        let (verdicts, now, cuts, without_store, old, dead) = Default::default();
+        let (verdicts, now, cuts, without_store, silent, dead) = Default::default();
         let fitness = Fitness::new(LASTING_MIN);
-        Self { cluster, ids, fitness, verdicts, now, cuts, without_store, old, dead }
+        Self { cluster, ids, fitness, verdicts, now, cuts, without_store, silent, dead }
     }
 
     fn condition(&self, node: usize) -> Condition {
@@ -55,7 +55,7 @@ impl Nodes {
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
             for node in 0..self.ids.len() {
-                if !self.old.contains(&node) && !self.dead.contains(&node) {
+                if !self.silent.contains(&node) && !self.dead.contains(&node) {
                     self.report(node);
                 }
             }
@@ -180,14 +180,14 @@ fn the_younger_end_gives_way_unless_the_older_one_misses_more_links() {
 }
 
 #[test]
-fn the_older_end_gives_way_if_the_younger_one_is_of_an_earlier_release_or_alone_has_a_kind() {
-    for is_old in [true, false] {
+fn the_older_end_gives_way_if_the_younger_one_sends_no_reports_or_alone_has_a_kind() {
+    for is_silent in [true, false] {
         let mut nodes = Nodes::new(3);
-        if is_old {
-            nodes.old = vec![2];
+        if is_silent {
+            nodes.silent = vec![2];
         } else {
             let (session, kind) = (nodes.ids[2], Kind::Singleton(name("only")));
-            nodes.cluster.apply(Command::Offer { session, kind }).unwrap();
+            nodes.cluster.offer(session, kind).unwrap();
         }
         nodes.cuts = vec![(1, 2)];
         assert_eq!(nodes.run(30), [NONE, vec![1]]);

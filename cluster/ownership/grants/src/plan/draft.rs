@@ -71,7 +71,7 @@ impl<'a> Draft<'a> {
         table.moves().for_each(|(_, it)| draft.count_move(it.session, it.destination()));
         let mut pools = BTreeMap::new();
         let withdrawing = table.withdrawing();
-        for (key, row) in table.rows().iter().filter(|(key, _)| !key.is_note()) {
+        for (key, row) in table.rows().iter().filter(|(key, _)| !key.is_reserved()) {
             let holder = row.grant.map(|grant| grant.destination());
             if let Some(node) = holder.and_then(|id| draft.nodes.get_mut(&id)) {
                 node.names += usize::from(key.shard.is_none());

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::tests::{Cluster, name, secs};
-use crate::{Ending, Key, Policy, Restart};
+use crate::{Ending, Key, Policy, Restart, Setting};
 
 impl Cluster {
     /// Lets a node leave, which takes from the given time until a second later.
@@ -109,7 +109,7 @@ fn a_quarantine_concerns_only_the_entities_that_have_failed() {
     let mut cluster = Cluster::default();
     let (a, b) = (cluster.join("a", ""), cluster.join("b", ""));
     for session in [b, a] {
-        cluster.apply(Command::Offer { session, kind: Kind::Entities(name("f"), 2) }).unwrap();
+        cluster.offer(session, Kind::Entities(name("f"), 2)).unwrap();
         cluster.settle(0.0);
         cluster.settle(1.0);
     }
@@ -153,7 +153,7 @@ fn singletons_go_to_the_newest_node_however_many_it_has() {
     for (session, kind) in
         sessions.into_iter().flat_map(|it| ["x", "y", "z"].map(|kind| (it, kind)))
     {
-        cluster.apply(Command::Offer { session, kind: Kind::Singleton(name(kind)) }).unwrap();
+        cluster.offer(session, Kind::Singleton(name(kind))).unwrap();
     }
     cluster.settle(0.0);
     assert_eq!(cluster.loads(), [0, 0, 0, 3]);
@@ -164,7 +164,7 @@ fn permanent_actors_move_to_a_node_that_joins_and_not_because_others_end() {
     let mut cluster = Cluster::default();
     let offer = |cluster: &mut Cluster, node| {
         let session = cluster.enrol(node, "");
-        cluster.apply(Command::Offer { session, kind: Kind::Actor(name("k")) }).unwrap();
+        cluster.offer(session, Kind::Actor(name("k"))).unwrap();
         session
     };
     let (a, _b) = (offer(&mut cluster, "a"), offer(&mut cluster, "b"));
@@ -191,7 +191,7 @@ fn a_pause_stops_only_the_moves_for_balance() {
     let mut cluster = Cluster::default();
     let a = cluster.join("a", "");
     cluster.settle(0.0);
-    cluster.table.put_note(crate::BALANCING_PAUSED, &[]).unwrap();
+    cluster.apply(Command::Set(Setting::BalancingPaused(true))).unwrap();
     let b = cluster.join("b", "");
     assert_eq!(cluster.settle(1.0) + cluster.settle(50.0), 0);
     assert_eq!(cluster.leave(a, 50.0), 16);
@@ -200,7 +200,7 @@ fn a_pause_stops_only_the_moves_for_balance() {
     cluster.settle(52.0);
     cluster.join("d", "");
     assert_eq!((cluster.settle(53.0) + cluster.settle(99.0), cluster.loads()), (0, vec![16, 0]));
-    cluster.apply(cluster.table.erasure(crate::BALANCING_PAUSED).unwrap()).unwrap();
+    cluster.apply(Command::Set(Setting::BalancingPaused(false))).unwrap();
     assert_eq!(cluster.settle(99.0), 8);
 }
 

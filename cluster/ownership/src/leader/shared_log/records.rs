@@ -9,12 +9,11 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use umbel_grants::{FORMAT_MAX, Grants};
+use umbel_grants::Grants;
 use umbel_protocol::NodeId;
 
 use crate::holding::shared::Shared;
 use crate::log::quorum::Table;
-use crate::log::quorum::format::version_of;
 use crate::log::shared::{LogError, Write};
 use crate::table::client::Client;
 use crate::table::replicated::Replicated;
@@ -22,6 +21,9 @@ use crate::table::roster::{Leadership, Roster};
 
 const HEAD: &str = "head";
 const TABLE: &str = "table";
+
+/// The version of the head that this release writes. A node reads nothing else of a log with a later one.
+const VERSION: u8 = 3;
 
 /// Number of batches at which a snapshot replaces them.
 const BATCHES_MAX: usize = 1024;
@@ -40,13 +42,13 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The record that each write replaces.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Head {
-    /// The format of the table. It rises in the same write as the table's, so an older node reads no further.
+    /// The [`VERSION`] of the leader that has written it.
     pub(super) format: u8,
     pub(super) cluster: String,
     /// The stamp of the write. The log has another one after a claim.
     pub(super) stamp: i64,
     pub(super) leader: String,
-    /// The number of the leader's epoch. Release 0.1.1 does not write it.
+    /// The number of the leader's epoch. `None` while the leader recovers a log that has gone back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) epoch: Option<u64>,
     /// The incarnations that had sessions when a node without a table claimed the log, and have not renewed them since.
@@ -88,7 +90,7 @@ impl Head {
 
     /// Returns whether this leader has written the head. A node on a copy can have the name of another.
     pub(super) fn is_of(&self, leader: &Leadership) -> bool {
-        self.leader == leader.node.as_str() && self.epoch.is_none_or(|it| it == leader.epoch.number)
+        self.leader == leader.node.as_str() && self.epoch == Some(leader.epoch.number)
     }
 
     /// Returns whether the log was taken over as abandoned, while this incarnation had a session in it.
@@ -108,7 +110,7 @@ impl Head {
             format: u32,
         }
         let Versioned { format } = parse(json)?;
-        if !(1..=FORMAT_MAX.into()).contains(&format) {
+        if !(1..=VERSION.into()).contains(&format) {
             return Err(format!("the log has format {format}: use the release that wrote it"));
         }
         match parse::<Self>(json)? {
@@ -144,14 +146,21 @@ impl<'a> Pen<'a> {
             .inspect_err(|why| client.cannot_read(why))
             .map_err(LogError::Failed)?;
         if shared.index() == 0 {
-            let sessions = table.grants.sessions().values().filter(|it| !it.is_clerk());
+            let sessions = table.grants.sessions().values();
             replaced.splice(..0, sessions.map(|it| it.enrolment.node.to_string()));
             replaced.truncate(REPLACED_MAX);
         }
         let (cluster, leader) = (shared.node.cluster().to_string(), shared.links.me.to_string());
-        let format = table.grants.format();
-        let head =
-            Head { format, cluster, stamp, leader, replaced, index, batches, ..Head::default() };
+        let head = Head {
+            format: VERSION,
+            cluster,
+            stamp,
+            leader,
+            replaced,
+            index,
+            batches,
+            ..Head::default()
+        };
         let used: usize = records.iter().skip(1).flatten().map(|it| it.len()).sum();
         Ok((Self { shared, client, head, room_bytes: BYTES_MAX.saturating_sub(used) }, table))
     }
@@ -178,7 +187,6 @@ impl<'a> Pen<'a> {
             let json = print(&commands.iter().map(|it| Hex::of(it)).collect::<Vec<_>>());
             self.room_bytes = self.room_bytes.saturating_sub(json.len());
             records.push((batch(self.head.batches), json));
-            self.head.format = self.head.format.max(version_of(commands));
             self.head.batches += 1;
             self.head.index += commands.len() as u64;
         }
@@ -190,7 +198,6 @@ impl<'a> Pen<'a> {
     /// Replaces the whole log by a table.
     pub(super) async fn replace(&mut self, table: &Replicated) -> Result<(), LogError> {
         let records = vec![self.table(&table.snapshot())];
-        self.head.format = table.grants.format();
         self.head.index = table.grants.index();
         self.write(records).await
     }

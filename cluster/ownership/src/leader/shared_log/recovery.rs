@@ -37,7 +37,7 @@ pub(super) async fn run(
     if newest <= stored {
         return Ok(());
     }
-    let grants = if own.index() > stored { own } else { std::mem::take(&mut table.grants) };
+    let grants = if own.index() > stored { own } else { std::mem::take(table).into_raised() };
     let leases = grants.sessions().values().map(|it| it.enrolment.lease);
     let pause = leases.fold(shared.lease, Duration::max);
     // Another node may have claimed the log meanwhile, and have led the others to a later table.
@@ -53,8 +53,7 @@ pub(super) async fn run(
         pen.touch().await?;
     }
     let group = shared.links.own().group.or(present.values().find_map(|status| status.group));
-    *table = Replicated::default();
-    table.grants = continued(grants, floor_above(newest, shared.node.system()), group);
+    *table = Replicated::of(continued(grants, floor_above(newest, shared.node.system()), group));
     pen.replace(table).await
 }
 

@@ -21,7 +21,7 @@ pub(crate) async fn vacate(shared: &Shared, epoch: LeaderEpoch) {
         while let Ok((stamp, Some(head))) = Head::read(shared, client).await
             && stamp == Some(head.stamp)
             && head.leader == shared.links.me.as_str()
-            // A successor with the same name may write no epoch.
+            // A successor may have the same name.
             && head.epoch == Some(epoch.number)
         {
             let mut pen = Pen::resume(shared, client, Head { is_vacant: true, ..head });

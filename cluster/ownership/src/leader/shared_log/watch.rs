@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::HEARTBEAT;
 use super::records::Head;
+use crate::migrate;
 
 /// Time for which a candidate waits for each one before it.
 const STAGGER: Duration = Duration::from_millis(500);
@@ -99,6 +100,9 @@ impl Watch {
         head: Option<&Head>,
         candidate: &Candidate,
     ) -> bool {
+        // A node that has a table has found a backup, and must not leave the log to a node of that time.
+        let is_of_old_nodes =
+            candidate.index == 0 && head.is_some_and(|head| migrate::is_old_head(head.format));
         let head = head.filter(|head| Some(head.stamp) == stamp);
         if let Some(head) = head.filter(|_| self.has_moved(stamp)) {
             self.has_followers = head.reach > 1;
@@ -113,6 +117,7 @@ impl Watch {
             self.claims = if head.is_some() { 0 } else { self.claims.saturating_add(1) };
         }
         let grace = match head {
+            _ if is_of_old_nodes => None,
             None => stamp.is_none().then_some(Duration::ZERO),
             Some(head) if head.is_vacant && head.index >= self.led_index => Some(Duration::ZERO),
             Some(head) if head.index < candidate.index => Some(Duration::ZERO),
@@ -129,7 +134,8 @@ impl Watch {
         };
         self.invited = grace.map(|_| self.invited.map_or(Duration::ZERO, |time| time + pause));
         // The followers go first. A stranger that leads could not reach them, and they would lose their leases.
-        let followers = if self.has_followers && candidate.reach == 0 { RANKS + 1 } else { 0 };
+        let yields = is_of_old_nodes || (self.has_followers && candidate.reach == 0);
+        let followers = if yields { RANKS + 1 } else { 0 };
         let turn = STAGGER * (followers + candidate.rank.min(RANKS)) as u32;
         self.still >= self.stillness_max() + turn
             || self.invited.zip(grace).is_some_and(|(invited, grace)| invited >= grace + turn)

@@ -12,7 +12,7 @@ use umbel_protocol::{Incarnation, NodeId, Profile, Role};
 
 use super::*;
 use crate::log::quorum::{Quorum, VoterOptions, Wire};
-use crate::table::packet::Packet;
+use crate::table::encoding::encode_command;
 
 struct Alone;
 
@@ -86,42 +86,39 @@ async fn open(file: &[u8]) -> (Quorum<Replicated>, tempfile::TempDir) {
 /// The file has a snapshot of the table after the commands, and then the same commands as entries.
 #[tokio::test(start_paused = true)]
 async fn a_file_in_format_1_with_a_snapshot_and_every_command_opens_whole() {
-    let (voter, _directory) = open(include_bytes!("format-1.journal")).await;
-    let last = Command::Voters { count: 1 };
-    voter.propose(encode(&last)).await.unwrap();
-    let (entries, mut expected) = ([commands(), vec![last]].concat(), Grants::default());
-    for command in commands() {
-        expected.apply(expected.index() + 1, command).unwrap();
-    }
-    for command in entries.clone() {
+    let file = include_bytes!("format-1.journal");
+    let (voter, _directory) = open(file).await;
+    voter.propose(encode_command(&Command::Raise)).await.unwrap();
+    let mut expected = table_after(&[]);
+    for entry in commands().iter().map(encode_command) {
+        assert!(file.windows(entry.len()).any(|it| it == entry), "{entry:?}");
         // Most commands are refused the second time.
-        let _ = expected.apply(expected.index() + 1, command);
+        expected.apply(expected.grants.index() + 1, &entry);
     }
-    voter.read(|table| {
-        assert_eq!(table.grants, expected);
-        assert_eq!(table.recent, entries.iter().map(encode).collect::<Vec<_>>());
-    });
+    expected.apply(expected.grants.index() + 1, &encode_command(&Command::Raise));
+    voter.read(|table| assert_eq!((table.is_raised(), &table.grants), (true, &expected.grants)));
 }
 
 /// Returns commands of every kind that format 2 has added, for the table that [`commands`] leave.
 fn commands_v2() -> Vec<Vec<u8>> {
     let signature =
         Signature { message: "Pay".to_owned(), fingerprint: 42, shape: "u64".to_owned() };
+    let session = SessionId(2);
     let commands = [
-        CommandV2::Raise,
-        CommandV2::Set(Setting::BalancingPaused(true)),
-        CommandV2::Set(Setting::Removed("b".parse().unwrap(), true)),
-        CommandV2::Set(Setting::Preferred("c".parse().unwrap(), true)),
-        CommandV2::Set(Setting::Floor(1 << 51)),
-        CommandV2::Declare(SessionId(2), Kind::Actor(Name::cut("k")), signature),
-        CommandV2::CheckDatabases(SessionId(2)),
+        Command::Raise,
+        Command::Set(Setting::BalancingPaused(true)),
+        Command::Set(Setting::Removed("b".parse().unwrap(), true)),
+        Command::Set(Setting::Preferred("c".parse().unwrap(), true)),
+        Command::Set(Setting::Floor(1 << 51)),
+        Command::Declare { session, kind: Kind::Actor(Name::cut("k")), signature },
+        Command::CheckDatabases { session },
     ];
-    commands.map(|it| AnyCommand::V2(it).encode()).into()
+    commands.iter().map(encode_command).collect()
 }
 
 fn table_after(later: &[Vec<u8>]) -> Replicated {
     let mut table = Replicated::default();
-    for command in commands().iter().map(encode).chain(later.iter().cloned()) {
+    for command in commands().iter().map(encode_command).chain(later.iter().cloned()) {
         assert_eq!(table.apply(table.grants.index() + 1, &command), encode(&None::<Refusal>));
     }
     table
@@ -140,17 +137,21 @@ async fn a_file_in_format_2_with_a_snapshot_and_every_command_opens_whole() {
 }
 
 #[test]
-fn only_a_raise_brings_a_later_version_into_the_log_and_the_updates() {
-    let format = |table: &Replicated| {
-        Packet::Update { group: 0, update: table.updates(0).0.remove(0) }.format()
-    };
-    let commands = commands_v2();
-    for (later, expected, admitted) in [(0, 1, 1), (1, 2, commands.len())] {
-        let mut table = table_after(&commands[..later]);
-        assert_eq!(commands.iter().filter(|it| table.admits(it)).count(), admitted);
-        assert_eq!(format(&table), expected);
-        table.restore(&table.snapshot()).unwrap();
-        assert_eq!((format(&table), table.grants.format()), (expected, expected));
+fn a_command_has_the_version_of_its_format_and_an_unknown_one_is_skipped() {
+    let rejoin = Command::Rejoin { session: SessionId(2), incarnation: Incarnation(8) };
+    for (command, bytes) in [
+        (Command::Voters { count: 5 }, vec![1, 14, 5]),
+        (Command::Raise, vec![2, 0]),
+        (rejoin, vec![2, 4, 2, 8]),
+    ] {
+        assert_eq!(encode_command(&command), bytes);
+        assert_eq!(decode_command(&bytes), Some(command));
+    }
+    let mut table = table_after(&commands_v2());
+    for unknown in [vec![], vec![1], vec![1, 15], vec![2, 5], vec![2, 255], vec![3, 0]] {
+        let index = table.grants.index() + 1;
+        assert_eq!(table.apply(index, &unknown), encode(&Some(Refusal::Invalid)));
+        assert_eq!(table.grants.index(), index);
     }
 }
 
@@ -159,8 +160,8 @@ fn a_snapshot_stores_a_revocable_offer_as_release_0_1_1_does() {
     let stored =
         Signature { message: "$umbel/revocable/Pay".into(), fingerprint: 42, shape: "u64".into() };
     let kind = Kind::Entities(Name::cut("e"), 2);
-    let commands = [CommandV2::Raise, CommandV2::Declare(SessionId(2), kind, stored)];
-    let table = table_after(&commands.map(|it| AnyCommand::V2(it).encode()));
+    let declare = Command::Declare { session: SessionId(2), kind, signature: stored };
+    let table = table_after(&[Command::Raise, declare].map(|it| encode_command(&it)));
     assert!(table.snapshot().ends_with(b"\x01\x14$umbel/revocable/Pay\x2a\x03u64\x00"));
-    assert_eq!(restore(&table.snapshot()).unwrap(), table.grants);
+    assert_eq!(decode_snapshot(&table.snapshot()).unwrap(), table.grants);
 }

@@ -92,7 +92,7 @@ impl Judge {
         let nodes = table.sessions().iter().filter(|(_, session)| !session.kinds.is_empty());
         let mut loads: BTreeMap<_, _> = nodes.map(|(id, _)| (*id, 0)).collect();
         let mut is_moving = false;
-        for (key, row) in table.rows().iter().filter(|(key, _)| !key.is_note()) {
+        for (key, row) in table.rows() {
             let Some(grant) = row.grant.filter(|it| it.actor.is_some() || it.follows.is_some())
             else {
                 self.report(

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use umbel_grants::{
-    BALANCING_PAUSED, Command, Enrolment, Grants, Key, Kind, Leases, Name, Plan, Renewal,
-    SessionId, Tenure, Verdict,
+    Command, Enrolment, Grants, Key, Kind, Leases, Name, Plan, Renewal, SessionId, Setting,
+    Signature, Tenure, Verdict,
 };
 use umbel_protocol::{NodeId, Profile};
 
@@ -178,7 +178,7 @@ impl Node {
         let responsive = leases.responsive(counted, &self.table);
         commands.extend(plan.step(clock, &misread(&self.table, self.mutant), &responsive));
         if self.mutant == Some(Mutant::PingPong) {
-            let (key, row) = self.table.rows().iter().find(|(key, _)| !key.is_note())?;
+            let (key, row) = self.table.rows().first_key_value()?;
             let grant = row.grant?;
             let to = responsive.into_iter().find(|session| *session != grant.session)?;
             commands.push(Command::Move { key: key.clone(), epoch: grant.epoch, to });
@@ -194,7 +194,7 @@ impl Node {
         let session = self.lease(clock)?;
         let known = self.table.sessions().get(&session)?;
         if known.kinds.len() < 2 {
-            commands.extend(kinds().map(|kind| Command::Offer { session, kind }));
+            commands.extend(kinds().map(|kind| declare(session, kind)));
         }
         let mut is_needed = false;
         for (key, row) in self.table.rows() {
@@ -225,12 +225,18 @@ fn kinds() -> [Kind; 2] {
     [Kind::Singleton(Name::cut("one")), Kind::Entities(Name::cut("many"), 8)]
 }
 
+/// Returns the command that offers a kind. All kinds have the same types.
+fn declare(session: SessionId, kind: Kind) -> Command {
+    let signature = Signature { message: String::new(), fingerprint: 0, shape: String::new() };
+    Command::Declare { session, kind, signature }
+}
+
 /// Returns the table from which a leader plans.
 fn misread(table: &Grants, mutant: Option<Mutant>) -> Cow<'_, Grants> {
     let [_, kind] = kinds();
-    let offer = |&session| Command::Offer { session, kind: kind.clone() };
+    let offer = |&session| declare(session, kind.clone());
     let errors: Vec<_> = match mutant {
-        Some(Mutant::IgnoredPause) => table.erasure(BALANCING_PAUSED).into_iter().collect(),
+        Some(Mutant::IgnoredPause) => vec![Command::Set(Setting::BalancingPaused(false))],
         Some(Mutant::RestlessClients) => table.sessions().keys().map(offer).collect(),
         _ => return Cow::Borrowed(table),
     };

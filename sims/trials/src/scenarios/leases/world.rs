@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use umbel_grants::{BALANCING_PAUSED, Command, Grants, Renewal, SessionId};
+use umbel_grants::{Command, Grants, Renewal, SessionId, Setting};
 use umbel_protocol::{Incarnation, NodeId};
 
 use super::Mutant;
@@ -144,15 +144,11 @@ impl World {
         }
     }
 
-    /// Commits the commands by which an operator pauses or resumes the balancing.
+    /// Commits the command by which an operator pauses or resumes the balancing.
     pub(super) fn set_paused(&mut self, is_paused: bool) {
-        if !is_paused {
-            return self.table.erasure(BALANCING_PAUSED).into_iter().for_each(|it| self.commit(it));
+        if is_paused != self.table.is_balancing_paused() {
+            self.commit(Command::Set(Setting::BalancingPaused(is_paused)));
         }
-        self.commit(Command::enrol_clerk());
-        let session = SessionId(self.table.index());
-        let written = Command::write_note(session, BALANCING_PAUSED, &[]).into_iter().flatten();
-        written.chain([Command::Close { session }]).for_each(|it| self.commit(it));
     }
 
     pub(super) fn step(&mut self) {

@@ -97,3 +97,19 @@ fn a_node_outside_the_group_waits_for_the_followers_of_a_leader_that_it_has_seen
     };
     assert_eq!([after(3, 3), after(3, 1), after(0, 3)], [Some(18), Some(8), Some(8)]);
 }
+
+#[test]
+fn a_log_of_release_0_1_is_claimed_only_after_each_old_node_has_had_its_turn() {
+    let new = Candidate { index: 0, reach: 0, has_leader: false, rank: 0 };
+    for (format, is_vacant) in [(1, false), (2, false), (2, true)] {
+        let old = |stamp| (stamp, Head { format, is_vacant, ..head(stamp) });
+        assert_eq!(claims_after(&new, |_| old(1)), Some(18));
+        // The last old node claims after 16 pauses.
+        assert_eq!(claims_after(&new, |read| old(read / 17)), None);
+    }
+}
+
+#[test]
+fn a_backup_from_release_0_1_is_claimed_at_once_by_a_node_with_a_later_table() {
+    assert_eq!(claims_after(&FIRST, |_| (1, Head { format: 2, index: 6, ..head(1) })), Some(0));
+}

@@ -1,0 +1,40 @@
+//! The stored forms of offers and withdrawals.
+
+use super::*;
+use crate::tests::{Cluster, name, signature};
+
+#[test]
+fn the_stored_form_of_an_offer_never_changes() {
+    for (is_revocable, message) in [(false, "Pay"), (true, "$umbel/revocable/Pay")] {
+        let offer = Offer { signature: signature("u64"), is_revocable };
+        let stored = Signature { message: message.to_owned(), ..signature("u64") };
+        assert_eq!(Signature::from(offer.clone()), stored);
+        assert_eq!(Offer::from(stored), offer);
+    }
+}
+
+#[test]
+fn the_name_of_a_message_does_not_make_an_offer_revocable() {
+    let signature = Signature { message: REVOCABLE.repeat(2), ..signature("") };
+    let stored = Signature::from(Offer { signature, is_revocable: false });
+    assert!(!Offer::from(stored).is_revocable);
+}
+
+#[test]
+fn the_stored_forms_of_a_withdrawal_and_its_end_never_change() {
+    let mut cluster = Cluster::default();
+    let session = cluster.join("a", "1");
+    let kind = &Kind::Entities(name("a"), 16);
+    let changes = [OfferChange::Withdraw { session, kind }, OfferChange::Resume { session, kind }];
+    let key =
+        Key::from(name(&format!("$umbel/note/withdrawn/1/{}/eaf63dc4c8601ec8c/16", session.0)));
+    assert!(key.is_reserved());
+
+    let claim = Command::Claim { name: key.name.clone(), session, token: 0 };
+    assert_eq!(changes.map(|it| it.command_for(&cluster.table)), [Some(claim.clone()), None]);
+    cluster.apply(claim).unwrap();
+    let end = Command::Ended { key, epoch: cluster.table.index(), ending: Ending::Stopped };
+    assert_eq!(changes.map(|it| it.command_for(&cluster.table)), [None, Some(end.clone())]);
+    cluster.apply(end).unwrap();
+    assert!(!cluster.table.has_withdrawn(session, kind));
+}
