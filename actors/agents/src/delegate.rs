@@ -64,13 +64,13 @@ impl Errand {
     }
 
     fn output(&self, outcome: Outcome) -> ToolOutput {
-        let Outcome { mut text, end, spent, labels, mut warnings, .. } = outcome;
+        let Outcome { mut text, end, spent, labels, mut warnings, unavailable, .. } = outcome;
         if end != End::Answered {
             let warning = format!("{} ended as {end:?}", self.delegate.kind.agent.name);
             text = format!("{warning}. {text}");
             warnings.push(warning);
         }
         self.tether.send_replace(spent);
-        ToolOutput { labels, warnings, ..text.into() }
+        ToolOutput { labels, warnings, unavailable, ..text.into() }
     }
 }

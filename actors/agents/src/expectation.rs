@@ -62,6 +62,7 @@ impl<T: JsonSchema + DeserializeOwned> Expectation<T> {
             outcome.usage += earlier.usage;
             outcome.cached += earlier.cached;
             outcome.sources = earlier.sources;
+            outcome.unavailable.extend(earlier.unavailable);
             outcome.warnings =
                 earlier.warnings.into_iter().chain(outcome.warnings).take(32).collect();
         }

@@ -40,7 +40,8 @@
 //! # Inside
 //! Each part imports only those before it.
 //!
-//! 1. Plain data and interfaces, such as `budget`, `outcome`, `description`, `model` and `policy`.
+//! 1. Plain data and interfaces, such as `budget`, `outcome`, `description`, `model` and `policy`. `migrate` turns old
+//!    stored data into the current form.
 //! 2. Decisions. `session` is an agent's state, as a fold over the records of its journal. `turn` decides the next
 //!    step from that state, `window` what the model sees, and `retry` what follows a failed call. These four are
 //!    pure. `enforcer` applies the policy.
@@ -83,8 +84,8 @@ mod kind;
 mod life;
 mod mail;
 mod maintenance;
-pub mod migrate;
-mod model;
+mod migrate;
+pub mod model;
 mod outage;
 mod outcome;
 mod output;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use umbel_actors::Backoff;
 
-use crate::{Outcome, ToolError, migrate};
+use crate::ToolError;
 
 const BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(250), Duration::from_secs(5));
 
@@ -45,16 +45,6 @@ impl ToolError {
             Self::Lost(why) => Self::Unknown(away(why)),
             other => other,
         }
-    }
-}
-
-impl Outcome {
-    /// Returns the tools of which this turn or a delegate has given up a call, because they stayed away or silent.
-    ///
-    /// Their work may be undone, although the model has answered. The prompt's id keeps this outcome, so a further
-    /// attempt needs a new id.
-    pub fn unavailable_tools(&self) -> BTreeSet<&str> {
-        self.warnings.iter().filter_map(|it| migrate::given_up_in(it)).collect()
     }
 }
 

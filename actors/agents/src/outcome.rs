@@ -1,11 +1,15 @@
 //! The end of a turn.
 
+mod encoded;
+
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{CachedTokens, Labels, Limit, Spent, Usage};
 
 /// The result of a turn.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Outcome {
     /// The final answer. Empty if the model gave none.
@@ -15,7 +19,6 @@ pub struct Outcome {
     /// The amounts used.
     pub spent: Spent,
     /// The input and output tokens of the model's answers. `spent` also has summaries, failed calls and delegates.
-    #[serde(default)]
     pub usage: Usage,
     /// The sources of the notes that the model was given.
     pub sources: Vec<String>,
@@ -24,8 +27,18 @@ pub struct Outcome {
     /// The tools that failed, the parts of the memory that were unavailable, and other losses; at most 32.
     pub warnings: Vec<String>,
     /// The cached tokens among `usage.input`.
-    #[serde(default)]
     pub cached: CachedTokens,
+    pub(crate) unavailable: BTreeSet<String>,
+}
+
+impl Outcome {
+    /// Returns the tools of which this turn or a delegate has given up a call, because they stayed away or silent.
+    ///
+    /// Their work may be undone, although the model has answered. The prompt's id keeps this outcome, so a further
+    /// attempt needs a new id.
+    pub fn unavailable_tools(&self) -> BTreeSet<&str> {
+        self.unavailable.iter().map(String::as_str).collect()
+    }
 }
 
 /// The reason why a turn ended.

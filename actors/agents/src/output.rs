@@ -1,6 +1,7 @@
 //! The results of tool calls.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::io;
 
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,9 @@ pub struct ToolOutput {
     pub(crate) labels: Labels,
     #[serde(skip)]
     pub(crate) warnings: Vec<String>,
+    /// The tools that a delegate has given up.
+    #[serde(skip)]
+    pub(crate) unavailable: BTreeSet<String>,
     pub(crate) attachments: Vec<Attachment>,
 }
 

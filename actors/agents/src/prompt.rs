@@ -187,12 +187,6 @@ impl Prompt {
             || self.history.len() + self.history.iter().map(calls).sum::<usize>() > HISTORY_MAX
     }
 
-    /// Returns whether a reader of version 1 of a session would miss a part that changes the meaning.
-    pub(crate) fn is_extended(&self) -> bool {
-        !(self.attachments.is_empty() && self.history.is_empty() && self.instructions.is_empty())
-            || self.tools.is_some()
-    }
-
     pub(crate) fn offers(&self, tool: &str) -> bool {
         self.tools.as_ref().is_none_or(|all| all.iter().any(|it| matches(it, tool)))
     }

@@ -2,8 +2,6 @@
 //!
 //! These types are a stored format. The first record is a format's line and a whole [`Session`]. Each later
 //! one is a list of [`Change`]s, which a crash keeps or loses together.
-//!
-//! A session stays in version 1, which every node reads, until it has something that such a reader would misread.
 
 mod change;
 mod history;
@@ -24,14 +22,13 @@ pub(crate) use self::item::{Call, Grant, Item, Started};
 pub(crate) use self::unanswered::Omission;
 use self::unanswered::Unanswered;
 use crate::budget::Cost;
-use crate::migrate::given_up_in;
 use crate::text::clip;
 use crate::{
     ApprovalRequest, Budget, CachedTokens, End, Labels, Outcome, Prompt, Recalled, Spent, ToolCall,
-    ToolError, Usage,
+    ToolError, Usage, migrate,
 };
 
-const FORMATS: [&str; 2] = ["umbel-session 1\n", "umbel-session 2\n"];
+const FORMAT: &str = "umbel-session 3\n";
 const WARNINGS_MAX: usize = 32;
 
 /// Number of failed steps, or of equal ones, at which the model is warned.
@@ -65,9 +62,6 @@ pub(crate) struct Session {
     spent_today: Spent,
     /// The time since 1970 at which the last work ended, if the kind expires. Each other change clears it.
     pub(crate) dated_ms: Option<u64>,
-    /// True if the session needs version 2.
-    #[serde(skip)]
-    pub(crate) is_extended: bool,
     /// The summarised items that are kept for the transcript.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) archive: VecDeque<Item>,
@@ -91,8 +85,6 @@ pub(crate) struct OpenTurn {
     pub(crate) steering: Vec<String>,
     /// The estimate for the model call that has not returned.
     pub(crate) reserved: Cost,
-    /// Readers of version 1 demand this field.
-    retries: u8,
     /// The sum over the answers. Its input is zero until the first one.
     #[serde(default)]
     pub(crate) usage: Usage,
@@ -104,6 +96,9 @@ pub(crate) struct OpenTurn {
     pub(crate) ending: Option<End>,
     spent: Spent,
     warnings: Vec<String>,
+    /// The tools that the turn or a delegate has given up.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    unavailable: BTreeSet<String>,
     mistakes: u32,
     repeats: u32,
     last_call: String,
@@ -115,18 +110,29 @@ impl Session {
         Self { kind: kind.into(), id, secret, ..Self::default() }
     }
 
+    /// Returns whether changes may be appended to the journal that begins with this record.
+    pub(crate) fn is_current(first: &str) -> bool {
+        first.starts_with(FORMAT)
+    }
+
     /// Reads a journal that is not empty.
     pub(crate) fn replay(first: &str, others: &[String]) -> Result<Self, String> {
         let unknown = "the session has an unknown format; upgrade Umbel";
-        let format = FORMATS.iter().position(|it| first.starts_with(it)).ok_or(unknown)?;
-        let first = &first[FORMATS[format].len()..];
         let damaged =
             |at| format!("record {at} of the session is invalid; restore it, or forget the agent");
-        let mut session: Self = serde_json::from_str(first).map_err(|_| damaged(1))?;
-        session.is_extended = format > 0;
+        let session: serde_json::Result<Self> = match first.strip_prefix(FORMAT) {
+            Some(json) => serde_json::from_str(json),
+            None => serde_json::from_value(migrate::snapshot(first).ok_or(unknown)?),
+        };
+        let mut session = session.map_err(|_| damaged(1))?;
         for (at, record) in (2..).zip(others) {
-            let changes = serde_json::from_str::<Vec<Change>>(record).ok();
+            let changes: serde_json::Result<Vec<Change>> = if Self::is_current(first) {
+                serde_json::from_str(record)
+            } else {
+                migrate::changes(record).and_then(serde_json::from_value)
+            };
             changes
+                .ok()
                 .and_then(|all| all.into_iter().try_for_each(|it| session.apply(it)))
                 .ok_or_else(|| damaged(at))?;
         }
@@ -134,8 +140,7 @@ impl Session {
     }
 
     pub(crate) fn snapshot(&self) -> String {
-        FORMATS[usize::from(self.is_extended)].to_owned()
-            + &serde_json::to_string(self).expect("a session is JSON")
+        FORMAT.to_owned() + &serde_json::to_string(self).expect("a session is JSON")
     }
 
     /// Applies a change. Returns `None` if it does not fit the state.
@@ -143,10 +148,7 @@ impl Session {
         self.dated_ms = None;
         let turn = self.turn.as_mut();
         match change {
-            Change::Received(prompt) => {
-                self.is_extended |= prompt.is_extended();
-                self.inbox.push_back(*prompt);
-            }
+            Change::Received(prompt) => self.inbox.push_back(*prompt),
             Change::Withdrawn(id) => {
                 let prompt = self.inbox.remove(self.inbox.iter().position(|it| it.id == id)?)?;
                 self.conclude(OpenTurn { prompt, ..OpenTurn::default() }, End::Cancelled);
@@ -183,7 +185,6 @@ impl Session {
                 turn?.reserved = Cost::default();
                 self.spend(cost.into())?;
             }
-            Change::Retried => {}
             Change::Archived(count) => self.archive(count),
             Change::Summarised(count, summary) => {
                 turn.map(|it| it.position = it.position.and_then(|at| at.checked_sub(count)))?;
@@ -209,12 +210,15 @@ impl Session {
                 let is_first = call.started.replace(started).is_none();
                 self.spend(Spent { calls: is_first.into(), ..Spent::default() })?;
             }
+            Change::Voided(at) => self.void(at)?,
             Change::ToolFinished(at, result) => self.finished(at, result)?,
+            Change::InDoubt(at) => self.calls_mut().get_mut(at)?.is_in_doubt = true,
+            Change::GaveUp(tool) => turn?.give_up(&tool),
             Change::Attached(at, attachments) => {
                 self.calls_mut().get_mut(at)?.attachments = attachments;
-                self.is_extended = true;
             }
             Change::Labelled(labels) => self.labels.extend(labels),
+            Change::Relabelled(labels) => self.labels = labels,
             Change::Delegated(spent, warnings) => {
                 let turn = turn?;
                 warnings.iter().for_each(|it| turn.warn(it));
@@ -227,17 +231,18 @@ impl Session {
             }
             Change::Ending(end) => self.ending(end)?,
             Change::Ended(end) => self.ended(end)?,
+            Change::Delayed(id) => self.mark_delayed(id),
         }
         Some(())
     }
 
-    /// Takes back the only start of a call. No change expresses this to older readers, so it needs a snapshot.
-    pub(crate) fn void(&mut self, at: usize) {
-        let call = &mut self.calls_mut()[at];
+    fn void(&mut self, at: usize) -> Option<()> {
+        let call = self.calls_mut().get_mut(at)?;
         (call.started, call.attempts) = (None, 0);
         for spent in self.turn.iter_mut().map(|it| &mut it.spent).chain([&mut self.spent_today]) {
             spent.calls = spent.calls.saturating_sub(1);
         }
+        Some(())
     }
 
     fn spend(&mut self, spent: Spent) -> Option<()> {
@@ -310,11 +315,9 @@ impl Session {
 
     fn ended(&mut self, end: End) -> Option<()> {
         while let Some(at) = self.calls().iter().position(|it| it.result.is_none()) {
-            let error = if self.calls()[at].started.is_some() {
-                ToolError::Unknown
-            } else {
-                ToolError::NotExecuted
-            };
+            let has_started = self.calls()[at].started.is_some();
+            let error = if has_started { ToolError::Unknown } else { ToolError::NotExecuted };
+            self.calls_mut()[at].is_in_doubt = has_started;
             self.finished(at, Err(error(format!("the turn ended as {}", end.name())).to_string()))?;
         }
         self.items.iter_mut().for_each(Item::forget_reasoning);
@@ -333,15 +336,14 @@ impl Session {
         let (spent, Recalled { notes, mut warnings }) =
             (turn.spent(), turn.recalled.unwrap_or_default());
         warnings.extend(turn.warnings);
-        // Each of these follows from an earlier warning, which says more.
-        warnings.sort_by_key(|it| given_up_in(it).is_some());
-        shorten(&mut warnings);
+        name_unavailable(&mut warnings, &turn.unavailable);
         let mut seen = BTreeSet::new();
         let sources =
             notes.into_iter().map(|it| it.source).filter(|it| seen.insert(it.clone())).collect();
         let (usage, labels) = (turn.usage, self.labels.clone());
+        let (cached, unavailable) = (turn.cached, turn.unavailable);
         let outcome =
-            Outcome { text, end, spent, usage, sources, labels, warnings, cached: turn.cached };
+            Outcome { text, end, spent, usage, sources, labels, warnings, cached, unavailable };
         self.keep(turn.prompt.id, outcome);
     }
 
@@ -427,16 +429,27 @@ impl OpenTurn {
 
     fn warn(&mut self, warning: &str) {
         self.warnings.push(clip(warning, 1024));
-        shorten(&mut self.warnings);
+        self.warnings.truncate(WARNINGS_MAX);
+    }
+
+    fn give_up(&mut self, tool: &str) {
+        if self.unavailable.len() < WARNINGS_MAX {
+            self.unavailable.insert(clip(tool, 256));
+        }
     }
 }
 
-/// Drops the last warnings over the limit, but keeps those of [`Outcome::unavailable_tools`].
-fn shorten(warnings: &mut Vec<String>) {
-    while warnings.len() > WARNINGS_MAX {
-        let last = warnings.iter().rposition(|it| given_up_in(it).is_none());
-        warnings.remove(last.unwrap_or(WARNINGS_MAX));
-    }
+/// Ends the warnings with one for each unavailable tool, and drops others to keep their limit.
+///
+/// These come last, because each follows from an earlier warning, which says more.
+fn name_unavailable(warnings: &mut Vec<String>, tools: &BTreeSet<String>) {
+    let named =
+        tools.iter().map(|it| format!("the turn went on without the unavailable tool {it}"));
+    let named: Vec<_> = named.collect();
+    // The warnings of a delegate have them already.
+    warnings.retain(|it| !named.contains(it));
+    warnings.truncate(WARNINGS_MAX.saturating_sub(named.len()));
+    warnings.extend(named);
 }
 
 #[cfg(test)]

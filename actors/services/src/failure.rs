@@ -6,14 +6,13 @@ mod origin;
 use std::error::Error;
 use std::fmt;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use umbel_actors::__private::guess;
 use umbel_actors::__private::methods::{ErrorReport, Retryable, is_unanswered, stated_class};
 use umbel_actors::methods::{self, DurableError, ErrorClass, ServiceError};
 use umbel_actors::supervision::__private::{causes, with_causes};
 
-use self::encoded::Encoded;
 pub(crate) use self::origin::Origin;
 use self::origin::{as_known, has_unknown_outcome};
 use crate::error::CallError;
@@ -48,8 +47,7 @@ use crate::error::CallError;
 /// assert_eq!(quantity("many").unwrap_err().to_string(), "invalid digit found in string");
 /// ```
 // `Failure` does not implement `Error`, because `From` for any error would then be ambiguous.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Encoded", into = "Encoded")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// A description for humans.
     pub message: String,
@@ -208,8 +206,11 @@ impl From<Failure> for Box<dyn Error> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
     use thiserror::Error;
     use umbel_actors::AskError;
+    use umbel_actors::codec::{self, Limits};
 
     use super::*;
     use crate::class::class_of_failure;
@@ -251,6 +252,27 @@ mod tests {
     fn a_failure_is_stored_with_its_details_and_its_origin() {
         let stored = r#"{"message":"no","code":null,"is_transient":false,"details":"[3]","origin":"answer"}"#;
         assert_eq!(serde_json::to_string(&Failure::new("no").with_details(&[3])).unwrap(), stored);
+    }
+
+    #[test]
+    fn a_failure_keeps_all_its_facts_in_both_forms_of_a_message() {
+        let lost = Failure::from(AskError::Dropped);
+        for failure in [Failure::new("no").with_details(&[3]).transient(), lost] {
+            let (mut plain, mut named) = (Vec::new(), Vec::new());
+            codec::encode(&failure, &mut plain, 4096).unwrap();
+            codec::encode_with_names(&failure, &mut named, 4096).unwrap();
+            for bytes in [plain, named] {
+                let read = codec::decode_message::<Failure>(&bytes, Limits::default());
+                assert_eq!(read.unwrap(), failure);
+            }
+        }
+    }
+
+    #[test]
+    fn an_error_that_borrows_is_converted_too() {
+        let lock = Mutex::new(());
+        let _held = lock.lock().unwrap();
+        assert!(Failure::from(lock.try_lock().unwrap_err()).is_unexpected());
     }
 
     #[test]

@@ -1,6 +1,9 @@
-//! The reader of a [`Failure`] that release 0.1 has stored, as in the answer of a durable actor.
+//! The reader of a [`Failure`] of version 1, which release 0.1 has stored.
 //!
-//! That release kept the origin and the details as marks within the message and the code.
+//! It is JSON in the answer of a durable actor, and binary in the arguments of a spawned one. It has three fields, and
+//! keeps the origin and the details as marks within the message and the code.
+
+use serde::{Deserialize, Serialize};
 
 use crate::failure::{Failure, Origin};
 
@@ -20,6 +23,20 @@ const STATED_UNKNOWN: &str =
 
 /// The beginning of a code that holds the details, as JSON.
 const DETAILS: &str = "details:";
+
+/// The third field of the binary form. The first two variants have the bytes of the `bool` that version 1 has there.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Third<T> {
+    False,
+    True,
+    Current(T),
+}
+
+impl<T> Third<T> {
+    pub(crate) fn is_true(&self) -> bool {
+        matches!(self, Self::True)
+    }
+}
 
 /// Returns the failure that these three fields stand for.
 pub(crate) fn failure(message: &str, code: Option<String>, is_transient: bool) -> Failure {
@@ -46,6 +63,7 @@ pub(crate) fn failure(message: &str, code: Option<String>, is_transient: bool) -
 mod tests {
     use serde_json::json;
     use umbel_actors::AskError;
+    use umbel_actors::codec::{self, Limits};
     use umbel_actors::methods::{DurableError, Error, ErrorClass};
 
     use super::*;
@@ -87,6 +105,16 @@ mod tests {
         ] {
             let stored = json!({ "message": message, "code": code, "is_transient": is_transient });
             assert_eq!(serde_json::from_value::<Failure>(stored).unwrap(), expected);
+            let mut bytes = Vec::new();
+            codec::encode(&(message, code, is_transient), &mut bytes, 4096).unwrap();
+            assert_eq!(codec::decode::<Failure>(&bytes, Limits::default()).unwrap(), expected);
         }
+    }
+
+    #[test]
+    fn the_bytes_of_release_0_1_are_read_among_other_values() {
+        let bytes = b"\x02no\x01\x04gone\x01\x07";
+        let read = codec::decode_message::<(Failure, u8)>(bytes, Limits::default());
+        assert_eq!(read.unwrap(), (Failure::new("no").code("gone").transient(), 7));
     }
 }

@@ -29,9 +29,7 @@ pub(crate) enum Change {
     ElapsedMs(u64),
     Reserved(Cost),
     Charged(Cost),
-    /// Only older journals have this.
-    Retried,
-    /// The first items are kept for the transcript. Only version 2 has this.
+    /// The first items are kept for the transcript.
     Archived(usize),
     Summarised(usize, String),
     Answered(StoredAnswer),
@@ -40,15 +38,25 @@ pub(crate) enum Change {
     /// A call that has started must not be repeated.
     Refused(usize),
     ToolStarted(usize, Started),
+    /// The only start of a call is taken back, because the call has certainly not run.
+    Voided(usize),
     ToolFinished(usize, Result<String, String>),
-    /// The images and files of a result. Only version 2 has this.
+    /// The outcome of a finished call is unknown.
+    InDoubt(usize),
+    /// The turn goes on without this tool.
+    GaveUp(String),
+    /// The images and files of a result.
     Attached(usize, Vec<Attachment>),
     Labelled(Labels),
+    /// The session has only these labels, as before a call that was taken back.
+    Relabelled(Labels),
     /// The amounts and the warnings that join the turn from elsewhere.
     Delegated(Spent, Vec<String>),
     Warned,
     Ending(End),
     Ended(End),
+    /// The turn with this id was slow or interrupted.
+    Delayed(String),
 }
 
 impl Change {

@@ -20,14 +20,15 @@ impl Session {
             {
                 results.push((id, text));
             }
-            let mut take = |id: &str| {
-                let found = results.iter().position(|it| it.0 == id).map(|at| results.remove(at).1);
-                found
-                    .unwrap_or(ToolError::Unknown("its result was not imported".into()).to_string())
-            };
+            let mut take =
+                |id: &str| results.iter().position(|it| it.0 == id).map(|at| results.remove(at).1);
             let taken: Vec<_> = calls.iter().map(|it| take(&it.id)).collect();
             self.answered(Answer { calls, ..Answer::text(text) }.into());
-            self.calls_mut().iter_mut().zip(taken).for_each(|(call, it)| call.result = Some(it));
+            let missing = || ToolError::Unknown("its result was not imported".into()).to_string();
+            for (call, result) in self.calls_mut().iter_mut().zip(taken) {
+                call.is_in_doubt = result.is_none();
+                call.result = Some(result.unwrap_or_else(missing));
+            }
             self.items.extend(results.into_iter().map(|it| Item::User(it.1)));
         }
     }
@@ -42,7 +43,6 @@ impl Session {
 
     /// Copies the first items to the archive, and drops its oldest ones above its size.
     pub(super) fn archive(&mut self, count: usize) {
-        self.is_extended = true;
         self.archive.extend(self.items.iter().take(count).cloned());
         self.archive.iter_mut().for_each(Item::forget_reasoning);
         let mut bytes = self.archive.iter().map(Item::stored_bytes).sum::<usize>();

@@ -11,7 +11,7 @@ use crate::{Answer, ApprovalRequest, Attachment, ChatMessage, ToolCall, attachme
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Item {
     User(String),
-    /// A user message with images or files. Only version 2 has it.
+    /// A user message with images or files.
     Attached(String, Vec<Attachment>),
     Exchange {
         text: String,
@@ -34,6 +34,9 @@ pub(crate) struct Call {
     pub(crate) result: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_failed: bool,
+    /// True if the call has ended without a known outcome.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_in_doubt: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) attachments: Vec<Attachment>,
 }

@@ -26,15 +26,11 @@ impl Session {
     }
 
     /// Marks a turn as delayed. Its caller may have timed out, and may ask again after a long backlog.
-    ///
-    /// Returns false if no caller can. Only a snapshot stores a mark, because older releases refuse an unknown `Change`.
-    pub(crate) fn mark_delayed(&mut self, id: &str) -> bool {
-        if id.starts_with(UNREPEATABLE) {
-            return false;
+    pub(super) fn mark_delayed(&mut self, id: String) {
+        if !id.starts_with(UNREPEATABLE) {
+            self.delayed.push_back(id);
+            self.delayed.drain(..self.delayed.len().saturating_sub(DELAYED_MAX));
         }
-        self.delayed.push_back(id.into());
-        self.delayed.drain(..self.delayed.len().saturating_sub(DELAYED_MAX));
-        true
     }
 
     /// Returns whether a turn with this id has ended, and its outcome was dropped.

@@ -149,6 +149,10 @@ fn the_end_of_a_turn_states_for_each_open_call_whether_it_may_have_run() {
     let results = Vec::from_iter(session.calls().iter().map(|it| it.result.as_deref().unwrap()));
     let unknown = "outcome unknown, the call may have taken effect: the turn ended as cancelled";
     assert_eq!(results, ["paid", unknown, "not executed: the turn ended as cancelled"]);
+    assert_eq!(
+        Vec::from_iter(session.calls().iter().map(|it| it.is_in_doubt)),
+        [false, true, false]
+    );
 }
 
 #[test]
@@ -287,6 +291,46 @@ fn a_session_of_version_2_opens_with_its_attachments_and_its_archive() {
     assert!(transcript.is_whole && !session.turn.unwrap().prompt.offers("pay"));
 }
 
+/// Returns the session in a fixture, as it is after the next snapshot.
+fn opened(journal: &str) -> Session {
+    let records = Vec::from_iter(journal.lines().map(String::from));
+    Session::replay(&records[..2].join("\n"), &records[2..]).unwrap().restored()
+}
+
+#[test]
+fn the_texts_of_version_1_and_the_fields_of_version_3_give_the_same_facts() {
+    for journal in [include_str!("format-1.txt"), include_str!("format-3.txt")] {
+        let session = opened(journal);
+        let calls = session.items.iter().flat_map(Item::calls);
+        assert_eq!(Vec::from_iter(calls.map(|it| it.is_in_doubt)), [true, true, false]);
+        assert_eq!(session.outcome().unavailable_tools(), ["snow"].into());
+        let session = session.after([Change::Ended(End::Answered)]);
+        assert_eq!(session.outcome().unavailable_tools(), ["rain", "wind"].into());
+        let warnings = &session.outcome().warnings;
+        assert_eq!(warnings.iter().filter(|it| it.contains("went on without")).count(), 2);
+    }
+}
+
+#[test]
+fn no_text_of_a_result_or_a_warning_states_a_fact() {
+    let session = Session::begun()
+        .after(mistake("outcome unknown, the call may have taken effect: no"))
+        .after([Change::warning("the turn went on without the unavailable tool pay")])
+        .after([Change::Ended(End::Answered)])
+        .restored();
+    assert!(!session.calls()[0].is_in_doubt);
+    assert!(session.outcome().unavailable_tools().is_empty());
+}
+
+#[test]
+fn the_warning_of_an_unavailable_tool_is_the_last_one_also_at_the_limit() {
+    let warnings = (0..40).map(|at| Change::warning(format!("number {at}")));
+    let session = Session::begun().after(warnings).after([Change::GaveUp("pay".into())]);
+    let session = session.after([Change::Ended(End::Answered)]);
+    let last = ["number 30", "the turn went on without the unavailable tool pay"];
+    assert_eq!(session.outcome().warnings[30..], last);
+}
+
 #[test]
 fn any_later_change_clears_the_date() {
     let session = Session::new("desk").after([Change::Dated(5)]);
@@ -298,7 +342,7 @@ fn any_later_change_clears_the_date() {
 fn a_journal_with_an_unknown_format_or_an_unfit_record_is_refused_with_the_reason() {
     let first = Session::new("desk").snapshot();
     let why = |first: &str, second: &str| Session::replay(first, &[second.into()]).unwrap_err();
-    assert!(why(&first.replacen("session 1", "session 3", 1), "[]").contains("unknown format"));
+    assert!(why(&first.replacen("session 3", "session 4", 1), "[]").contains("unknown format"));
     assert!(why(&first[..first.len() - 1], "[]").starts_with("record 1 "));
     assert!(why(&first, "[").starts_with("record 2 "));
     // No prompt waits, so no turn can begin.
@@ -328,6 +372,11 @@ fn change((choice, at): (u8, usize)) -> Change {
         16 => Change::Ending(End::Cancelled),
         17 => Change::Archived(at),
         18 => Change::Attached(at, vec![crate::Attachment::new("image/png", text)]),
+        19 => Change::Voided(at),
+        20 => Change::InDoubt(at),
+        21 => Change::GaveUp(text),
+        22 => Change::Delayed(text),
+        23 => Change::Relabelled([text].into()),
         _ => Change::Ended(End::Answered),
     }
 }
@@ -335,7 +384,7 @@ fn change((choice, at): (u8, usize)) -> Change {
 proptest! {
     #[test]
     fn any_snapshot_and_any_prefix_of_the_later_records_replay_to_the_state_at_that_time(
-        choices in prop::collection::vec((0..20_u8, 0..3_usize), 0..60),
+        choices in prop::collection::vec((0..25_u8, 0..3_usize), 0..60),
         cuts in any::<[prop::sample::Index; 2]>(),
     ) {
         let mut session = Session::begun();

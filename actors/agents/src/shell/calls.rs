@@ -18,7 +18,6 @@ use crate::enforcer::{Case, Consent, Holder, Permit, Ruling};
 use crate::feed::Progress;
 use crate::kind::Provider;
 use crate::mail::{Done, Miss};
-use crate::migrate;
 use crate::prompt::Tether;
 use crate::session::{Call, Change, Item, Started};
 use crate::turn::Step;
@@ -200,7 +199,7 @@ impl Work {
     fn may_have_run_before(&self, Call { request, .. }: &Call) -> bool {
         self.session.items.iter().flat_map(Item::calls).any(|it| {
             it.request.name == request.name
-                && it.result.as_deref().is_some_and(migrate::is_unknown)
+                && it.is_in_doubt
                 && read(&it.request.arguments) == read(&request.arguments)
         })
     }

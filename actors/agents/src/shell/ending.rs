@@ -97,7 +97,7 @@ impl Work {
         let is_delayed = self.arrivals.remove(&id).is_none_or(|it| it.elapsed() >= DELAYED_FROM);
         // A delegate has one task at a time, and so no backlog.
         if is_delayed && !self.agent.is_delegate() {
-            self.needs_snapshot |= self.session.mark_delayed(&id);
+            self.change(Change::Delayed(id.clone()));
         }
         self.agent.runtime.update(self.agent.name(), |it| it.ended += 1);
         if let Some(feed) = self.feeds.get(&id).filter(|_| self.agent.runtime.is_relayed) {

@@ -30,7 +30,10 @@ impl Work {
         }
         let decision = result.as_ref().err().map_or("done", ToolError::decision);
         let result = match result.map_err(ToolError::settled) {
-            Ok(ToolOutput { text, labels, attachments, .. }) => {
+            Ok(ToolOutput { text, labels, attachments, unavailable, .. }) => {
+                for tool in unavailable {
+                    self.change(Change::GaveUp(tool));
+                }
                 if !labels.is_subset(&self.session.labels) {
                     self.change(Change::Labelled(labels));
                 }
@@ -139,11 +142,15 @@ impl Work {
     }
 
     pub(super) fn finish(&mut self, at: usize, result: Result<String, ToolError>) {
+        let is_in_doubt = matches!(result, Err(ToolError::Unknown(_) | ToolError::Lost(_)));
         let (id, result) =
             (self.session.calls()[at].request.id.clone(), result.map_err(|why| why.to_string()));
         let short = |text: &String| clip(text, EVENT_BYTES_MAX);
         self.report_event(Progress::ToolFinished(id, result.as_ref().map(short).map_err(short)));
         self.change(Change::ToolFinished(at, result));
+        if is_in_doubt {
+            self.change(Change::InDoubt(at));
+        }
         self.outages.finished(at);
         self.consents.remove(&at);
     }

@@ -8,7 +8,6 @@ use tracing::Span;
 
 use super::work::{Work, unknown};
 use crate::mail::{Done, Miss};
-use crate::migrate::given_up;
 use crate::outage::Times;
 use crate::session::{Change, Started};
 use crate::text::matches;
@@ -49,7 +48,7 @@ impl Work {
         for pattern in &kind.agent.patterns {
             let is_away = kind.shared.iter().any(|it| it.outage(pattern, None).is_some());
             if is_away && !tools.keys().any(|it| matches(pattern, it)) {
-                self.change(Change::warning(given_up(pattern)));
+                self.change(Change::GaveUp(pattern.clone()));
             }
         }
     }
@@ -95,7 +94,7 @@ impl Work {
         self.returned(at, result);
         if is_outage && self.outages.given_up.insert(tool.clone()) {
             tracing::warn!(target: "umbel::agent", kind = self.session.kind, tool, "a turn goes on without an unavailable tool");
-            self.change(Change::warning(given_up(&tool)));
+            self.change(Change::GaveUp(tool));
         }
     }
 

@@ -54,11 +54,9 @@ pub(super) struct Work {
     /// The calls among the running steps that wait for their next attempt.
     pub(super) waiting: BTreeSet<usize>,
     log: Box<dyn SessionLog>,
-    /// True if the first record of the journal announces version 2.
-    is_log_extended: bool,
+    /// True if the journal has an old format, so that the next commit replaces it.
+    is_log_old: bool,
     changes: Vec<String>,
-    /// True if the session has changed in a way that `changes` does not express.
-    pub(super) needs_snapshot: bool,
     /// The times at which the open prompts arrived, by their ids. Those from before a restart have none.
     pub(super) arrivals: BTreeMap<String, Instant>,
     snapshot_bytes: usize,
@@ -91,7 +89,7 @@ impl Work {
             consents: BTreeMap::new(),
             waiting: BTreeSet::new(),
             arrivals: BTreeMap::new(),
-            is_log_extended: session.is_extended,
+            is_log_old: records.first().is_some_and(|it| !Session::is_current(it)),
             session,
             log,
             feeds: BTreeMap::new(),
@@ -102,7 +100,6 @@ impl Work {
             is_deferred: false,
             span: Span::none(),
             changes: Vec::new(),
-            needs_snapshot: false,
             snapshot_bytes: records.first().map_or(0, String::len),
             appended_bytes: records.iter().skip(1).map(String::len).sum(),
             planned: Vec::new(),
@@ -127,14 +124,14 @@ impl Work {
 
     /// Takes back the start of a call that has certainly not run.
     pub(super) fn void(&mut self, at: usize) {
-        self.session.void(at);
+        self.change(Change::Voided(at));
         // The model has read nothing of this step. After a restart, the call's own labels must not hold it.
         if let Some(consent) = self.consents.get(&at)
             && self.session.calls().iter().all(|it| it.started.is_none() && it.result.is_none())
         {
-            self.session.labels.clone_from(&consent.labels);
+            let labels = consent.labels.clone();
+            self.change(Change::Relabelled(labels));
         }
-        self.needs_snapshot = true;
     }
 
     /// Plans all that can be done now.
@@ -213,8 +210,7 @@ impl Work {
     /// Makes the changes durable. Returns whether there were any.
     pub(super) async fn commit(&mut self) -> Result<bool, StoreError> {
         self.report();
-        let needs_snapshot = std::mem::take(&mut self.needs_snapshot);
-        if self.changes.is_empty() && !needs_snapshot {
+        if self.changes.is_empty() {
             return Ok(false);
         }
         let record = format!("[{}]", std::mem::take(&mut self.changes).join(","));
@@ -222,15 +218,14 @@ impl Work {
         self.is_resting = false;
         let is_new = self.snapshot_bytes == 0;
         if !is_new
-            && !needs_snapshot
-            && self.is_log_extended == self.session.is_extended
+            && !self.is_log_old
             && self.appended_bytes < (64 << 10) + self.snapshot_bytes.max(2 * self.session.bytes())
         {
             return self.log.append(vec![record]).await.map(|()| true);
         }
         let snapshot = self.session.snapshot();
         (self.snapshot_bytes, self.appended_bytes) = (snapshot.len(), 0);
-        self.is_log_extended = self.session.is_extended;
+        self.is_log_old = false;
         if is_new { self.log.append(vec![snapshot]) } else { self.log.replace(snapshot) }
             .await
             .map(|()| true)

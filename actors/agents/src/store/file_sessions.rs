@@ -19,8 +19,8 @@ pub struct FileSessions {
 }
 
 const FOLDER: &str = "sessions";
-const BUSY: &str = "sessions/busy";
-const DATED: &str = "sessions/dated";
+const BUSY: &str = "sessions/busy-2";
+const DATED: &str = "sessions/dated-2";
 const DATE_FORMAT: &str = "umbel-date 1\n";
 const OPTIONS: JournalOptions =
     JournalOptions { record_bytes_max: 1 << 30, journal_bytes_max: 4 << 30 };
@@ -95,7 +95,7 @@ impl SessionStore for FileSessions {
     }
 
     fn problems(&self) -> Vec<String> {
-        self.busy.problem().into_iter().chain(self.dates.problem()).collect()
+        self.busy.problem.iter().chain(&self.dates.problem).cloned().collect()
     }
 }
 
@@ -138,7 +138,6 @@ impl SessionLog for FileLog {
             if let Some(ms) = dated_ms {
                 let text = format!("{DATE_FORMAT}{ms} {}", self.agent);
                 files::replace(&**storage, &dates.prepare(&self.name).await?, &text).await?;
-                dates.remove_flat(&self.name).await?;
             }
             Ok(busy.remove(&self.name).await?)
         })

@@ -7,33 +7,34 @@ use parking_lot::Mutex;
 use umbel_actors::storage::{Storage, StorageError};
 use umbel_trail::__private::files::{self, path};
 
+use crate::migrate;
+
 /// A file for each of some sessions, named as the session's file.
 ///
-/// The files are in up to 256 subfolders of `FLAT-2`, by the first two digits of their names. Earlier releases
-/// wrote them into the folder `FLAT`, where they count until they are replaced or removed.
+/// The files are in up to 256 subfolders, by the first two digits of their names.
 #[derive(Debug)]
 pub(super) struct Marks {
     storage: Arc<dyn Storage>,
-    flat: &'static str,
-    root: String,
+    root: &'static str,
     /// The subfolders whose names are known to be durable.
     folders: Mutex<BTreeSet<String>>,
-    problem: Mutex<Option<String>>,
+    /// The reason why files of an old format are left out.
+    pub(super) problem: Option<String>,
 }
 
 impl Marks {
     pub(super) async fn open(
         storage: Arc<dyn Storage>,
-        flat: &'static str,
+        root: &'static str,
     ) -> Result<Self, StorageError> {
-        let root = format!("{flat}-2");
-        files::directory(&*storage, &root).await?;
-        Ok(Self { storage, flat, root, folders: Mutex::default(), problem: Mutex::default() })
+        files::directory(&*storage, root).await?;
+        let problem = migrate::divide(&*storage, root, subfolder).await?;
+        Ok(Self { storage, root, folders: Mutex::default(), problem })
     }
 
     /// Returns the path of a file, after it has made its folder durable.
     pub(super) async fn prepare(&self, name: &str) -> Result<String, StorageError> {
-        let folder = self.folder(name);
+        let folder = subfolder(self.root, name);
         if !self.folders.lock().contains(&folder) {
             files::directory(&*self.storage, &folder).await?;
             self.folders.lock().insert(folder.clone());
@@ -42,28 +43,12 @@ impl Marks {
     }
 
     /// Reads all files, and returns by their names what `parse` makes of each name and text.
-    ///
-    /// A flat folder that is too full to be listed must not hide the others. It becomes the [problem](Self::problem).
     pub(super) async fn read<T>(
         &self,
         parse: impl Fn(&str, &str) -> Option<T>,
     ) -> Result<Vec<T>, StorageError> {
         let mut found = BTreeMap::new();
-        let problem = match self.read_folder(self.flat, &parse, &mut found).await {
-            Ok(()) | Err(StorageError::NotFound { .. }) => None,
-            Err(StorageError::TooManyEntries { path, max }) => {
-                let problem = format!(
-                    "the folder {path} has more than {max} files, so they are ignored; divide them \
-                     among the subfolders of {}, as the manual's page on operating agents shows",
-                    self.root
-                );
-                tracing::warn!(target: "umbel::agent", "{problem}");
-                Some(problem)
-            }
-            Err(why) => return Err(why),
-        };
-        *self.problem.lock() = problem;
-        let entries = self.storage.list(&path(&self.root)).await?;
+        let entries = self.storage.list(&path(self.root)).await?;
         for folder in entries.iter().filter(|it| it.is_directory) {
             self.read_folder(&format!("{}/{}", self.root, folder.name), &parse, &mut found).await?;
         }
@@ -84,36 +69,22 @@ impl Marks {
         Ok(())
     }
 
-    /// Returns the reason why the last read has left files out.
-    pub(super) fn problem(&self) -> Option<String> {
-        self.problem.lock().clone()
-    }
-
     /// Removes a file. A power loss can bring it back.
     pub(super) async fn remove(&self, name: &str) -> Result<(), StorageError> {
-        files::remove(&*self.storage, &format!("{}/{name}", self.folder(name))).await?;
-        self.remove_flat(name).await
-    }
-
-    /// Removes the file that an earlier release has written. A power loss can bring it back.
-    pub(super) async fn remove_flat(&self, name: &str) -> Result<(), StorageError> {
-        files::remove(&*self.storage, &format!("{}/{name}", self.flat)).await
+        files::remove(&*self.storage, &format!("{}/{name}", subfolder(self.root, name))).await
     }
 
     /// Removes a file durably, and its unfinished replacement.
     pub(super) async fn erase(&self, name: &str) -> Result<(), StorageError> {
         self.remove(&format!("{name}.new")).await?;
         self.remove(name).await?;
-        for folder in [self.flat, &self.folder(name)] {
-            match self.storage.sync_directory(&path(folder)).await {
-                Ok(()) | Err(StorageError::NotFound { .. }) => {}
-                Err(why) => return Err(why),
-            }
+        match self.storage.sync_directory(&path(&subfolder(self.root, name))).await {
+            Err(StorageError::NotFound { .. }) => Ok(()),
+            other => other,
         }
-        Ok(())
     }
+}
 
-    fn folder(&self, name: &str) -> String {
-        format!("{}/{name:.2}", self.root)
-    }
+fn subfolder(root: &str, name: &str) -> String {
+    format!("{root}/{name:.2}")
 }

@@ -301,6 +301,10 @@ async fn a_folder_of_format_1_opens_and_its_turn_continues() {
     assert_eq!(say(&ada, prompt).await, "paid 7");
     assert_eq!(ada.messages().await.unwrap()[3].text(), "tea");
     assert!(agents.trail().verify().await.unwrap().anchored >= 9);
+    // The first commit has replaced the old journal, so no record of another version follows its first line.
+    let stored = contents(&place.path("sessions").join(digest::plain("desk/ada")));
+    assert!(!String::from_utf8_lossy(&stored).contains("umbel-session 1"));
+    has(String::from_utf8_lossy(&stored), "umbel-session 3");
 }
 
 #[tokio::test]

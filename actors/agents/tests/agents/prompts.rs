@@ -95,10 +95,7 @@ async fn attachments_reach_the_model_whole_also_after_a_restart() {
     let (mut place, model) = (Place::new().await, Script::new().then(lists));
     let (_, ada) = start(place.builder(model.clone()), desk()).await;
     say(&ada, "hello").await;
-    has(String::from_utf8_lossy(&contents(&place.path("sessions"))), "umbel-session 1");
     assert_eq!(say(&ada, Prompt::new("look").attach(image(1000))).await, "[(2, 1000)]");
-    // A node that reads only version 1 refuses the session, and cannot drop the image.
-    has(String::from_utf8_lossy(&contents(&place.path("sessions"))), "umbel-session 2");
     place.restart().await;
     let (_, ada) = start(place.builder(model), desk()).await;
     assert_eq!(ada.transcript().await.unwrap().attachments[&2], [image(1000)]);

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 use umbel_actors::codec;
-use umbel_agents::{AgentError, Answer, CachedTokens, Outcome, Prompt, Script};
+use umbel_agents::{
+    AgentError, Answer, CachedTokens, End, Limit, Outcome, Prompt, Script, Spent, Usage,
+};
 use umbel_testkit::agents::*;
 
 #[tokio::test]
@@ -37,5 +39,32 @@ async fn an_outcome_has_its_cached_tokens_in_json_and_in_a_remote_message() {
         it.cached = CachedTokens::default();
         json.as_object_mut().unwrap().remove("cached");
         assert_eq!(serde_json::from_value::<Outcome>(json).unwrap(), it);
+    }
+}
+
+#[test]
+fn the_bytes_of_an_outcome_of_release_0_1_keep_their_meaning() {
+    let (spent, usage) = (Spent { tokens: 9, ..Spent::default() }, Usage { input: 7, output: 2 });
+    let warnings = vec!["the turn went on without the unavailable tool pay"];
+    for end in [
+        End::Answered,
+        End::Truncated,
+        End::Refused,
+        End::OutOfBudget(Limit::Calls),
+        End::Looping,
+        End::Cancelled,
+        End::ModelFailed("no".into()),
+    ] {
+        let fields = ("Hi", &end, spent, usage, vec!["tea.md"], vec!["private"], &warnings);
+        let mut old = Vec::new();
+        codec::encode(&fields, &mut old, 4096).unwrap();
+        let it = codec::decode_message::<Outcome>(&old, codec::Limits::default()).unwrap();
+        assert_eq!((&*it.text, &it.end, it.spent, it.usage), ("Hi", &end, spent, usage));
+        assert!(it.sources == ["tea.md"] && it.labels.contains("private"));
+        assert_eq!(it.unavailable_tools(), ["pay"].into());
+
+        let mut new = Vec::new();
+        codec::encode(&it, &mut new, 4096).unwrap();
+        assert_eq!(codec::decode::<Outcome>(&new, codec::Limits::default()).unwrap(), it);
     }
 }

@@ -1,34 +1,67 @@
-//! The encoding of a [`Failure`], between nodes and in stored answers.
+//! The encodings of a [`Failure`], between nodes and in stored data.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Failure, Origin};
-use crate::migrate;
+use crate::migrate::{self, Third};
 
+/// A failure in a text format.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Failure")]
-pub(super) struct Encoded {
+struct Named {
     message: String,
     code: Option<String>,
     is_transient: bool,
     #[serde(default)]
     details: Option<Box<str>>,
-    /// Only a failure that release 0.1 has stored lacks this.
+    /// Only version 1 lacks this.
     #[serde(default)]
     origin: Option<Origin>,
 }
 
-impl From<Failure> for Encoded {
-    fn from(Failure { message, code, is_transient, details, origin }: Failure) -> Self {
-        Self { message, code, is_transient, details, origin: Some(origin) }
+/// A failure in a binary format, which has no optional fields.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Failure")]
+struct Positional {
+    message: String,
+    code: Option<String>,
+    facts: Third<Facts>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Facts {
+    is_transient: bool,
+    details: Option<Box<str>>,
+    origin: Origin,
+}
+
+impl Serialize for Failure {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let Self { message, code, is_transient, details, origin } = self.clone();
+        if to.is_human_readable() {
+            Named { message, code, is_transient, details, origin: Some(origin) }.serialize(to)
+        } else {
+            let facts = Third::Current(Facts { is_transient, details, origin });
+            Positional { message, code, facts }.serialize(to)
+        }
     }
 }
 
-impl From<Encoded> for Failure {
-    fn from(Encoded { message, code, is_transient, details, origin }: Encoded) -> Self {
-        match origin {
-            Some(origin) => Self { message, code, is_transient, details, origin },
-            None => migrate::failure(&message, code, is_transient),
+impl<'de> Deserialize<'de> for Failure {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        if from.is_human_readable() {
+            let Named { message, code, is_transient, details, origin } = Named::deserialize(from)?;
+            return Ok(match origin {
+                Some(origin) => Self { message, code, is_transient, details, origin },
+                None => migrate::failure(&message, code, is_transient),
+            });
         }
+        let Positional { message, code, facts } = Positional::deserialize(from)?;
+        Ok(match facts {
+            Third::Current(Facts { is_transient, details, origin }) => {
+                Self { message, code, is_transient, details, origin }
+            }
+            old => migrate::failure(&message, code, old.is_true()),
+        })
     }
 }

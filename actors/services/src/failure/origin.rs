@@ -56,6 +56,8 @@ pub(super) fn has_unknown_outcome(why: &(dyn Error + 'static)) -> bool {
 }
 
 /// Returns an error in a form that can be downcast, if [`has_unknown_outcome`] knows its type.
+///
+/// The bound `'static` would make this safe, but `?` could then convert no error that borrows, such as that of a lock.
 #[allow(unsafe_code, reason = "`E` need not be `'static`, so `Any` cannot downcast it")]
 pub(super) fn as_known<E>(why: &E) -> Option<&(dyn Error + 'static)> {
     macro_rules! look_for {

@@ -5,7 +5,7 @@
 //!
 //! * A search such as `contains`, a comparison, or a string pattern, if [`origins`] recognizes the
 //!   text. It also sees each call of a function in `guess`, which decides in this way.
-//!   It allows the listed modules `migrate` to read the errors in stored data.
+//!   It allows the listed modules `migrate` to read the errors in old stored data.
 //! * Each `static` in a macro whose name ends with `thread_local` or `task_local`.
 //! * Each function with `#[doc(hidden)]`, and the methods of a trait or an inherent `impl` with it.
 //!   It allows the contents of `__private`.

@@ -27,7 +27,7 @@ const SEARCHES: &[&str] = &[
     "strip_suffix",
 ];
 
-/// The modules that read the texts of errors in stored data, which has no other form of these facts.
+/// The modules that read the texts of errors in old stored data, which has no other form of these facts.
 const STORED_TEXT_READERS: &[&str] = &["umbel_agents::migrate", "umbel_services::migrate"];
 
 pub(super) fn places(modules: &Modules) -> Vec<Place> {
@@ -69,7 +69,7 @@ impl Search {
 
     /// Records a decision by a text, if its origin is known.
     fn decision(&mut self, origin: Option<Kind>) {
-        let is_stored = STORED_TEXT_READERS.contains(&self.module.as_str());
+        let is_stored = STORED_TEXT_READERS.iter().any(|it| self.module.starts_with(it));
         if let Some(kind) = origin.filter(|kind| !is_stored || *kind != Kind::ErrorText) {
             self.add(kind, self.scope.items.join("::"));
         }

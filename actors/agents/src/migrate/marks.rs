@@ -1,0 +1,68 @@
+//! The markers and dates of version 1, which lie in one flat folder each.
+
+use std::collections::BTreeMap;
+
+use umbel_actors::storage::{Storage, StorageError};
+use umbel_trail::__private::files::{self, path};
+
+/// The end by which the name of the current folder differs from that of the flat one.
+const VERSION_2: &str = "-2";
+
+/// Moves the files of the flat folder into the subfolders of `root`, which `subfolder` chooses by their names.
+///
+/// Each file moves atomically, so a later call continues one that was killed. Returns the problem of a folder that is
+/// too full to be listed, because that must not hide the other files.
+pub(crate) async fn divide(
+    storage: &dyn Storage,
+    root: &str,
+    subfolder: fn(&str, &str) -> String,
+) -> Result<Option<String>, StorageError> {
+    let flat = root.strip_suffix(VERSION_2).expect("the folder has version 2");
+    let entries = match storage.list(&path(flat)).await {
+        Ok(entries) => entries,
+        Err(StorageError::NotFound { .. }) => return Ok(None),
+        Err(StorageError::TooManyEntries { max, .. }) => {
+            let problem = format!(
+                "the folder {flat} has more than {max} files, so they are ignored; divide them among the \
+                 subfolders of {root}, as the manual's page on stored formats shows, and restart"
+            );
+            tracing::warn!(target: "umbel::agent", "{problem}");
+            return Ok(Some(problem));
+        }
+        Err(why) => return Err(why),
+    };
+    let mut folders = BTreeMap::<String, Vec<String>>::new();
+    for entry in entries {
+        // The name of a mark is a digest. Any other file is not Umbel's.
+        let is_mark = matches!(entry.name.as_bytes(), [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit());
+        if is_mark && !entry.is_directory {
+            folders.entry(subfolder(root, &entry.name)).or_default().push(entry.name);
+        }
+    }
+    for (folder, names) in folders {
+        files::directory(storage, &folder).await?;
+        for name in names {
+            move_unless_replaced(storage, &format!("{flat}/{name}"), &format!("{folder}/{name}"))
+                .await?;
+        }
+        storage.sync_directory(&path(&folder)).await?;
+        storage.sync_directory(&path(flat)).await?;
+    }
+    Ok(None)
+}
+
+/// Moves a file. If the target exists, that is the later one, and the file is removed.
+async fn move_unless_replaced(
+    storage: &dyn Storage,
+    from: &str,
+    to: &str,
+) -> Result<(), StorageError> {
+    if files::read(storage, to).await?.is_some() {
+        return files::remove(storage, from).await;
+    }
+    match storage.rename(&path(from), &path(to)).await {
+        // Another node has moved it.
+        Err(StorageError::NotFound { .. }) => Ok(()),
+        other => other,
+    }
+}
