@@ -68,17 +68,19 @@ pub struct Problem {
     pub(crate) place: Place,
     /// True if the key is missing.
     pub(crate) is_missing: bool,
+    /// The name that was probably intended for the variable.
+    pub(crate) meant: Option<Box<str>>,
 }
 
 impl From<Problem> for ConfigError {
-    fn from(Problem { key, why, place, .. }: Problem) -> Self {
+    fn from(Problem { key, why, place, meant, .. }: Problem) -> Self {
         match place {
             Place::Line(file, line) => {
                 let why = if key.is_empty() { why } else { format!("{why} (key `{key}`)") };
                 Self::Wrong { file: file.to_string(), line, why }
             }
             Place::Variable(variable) => {
-                let why = match with_two_underscores(&variable, &why) {
+                let why = match meant {
                     Some(meant) => format!("{why}; to set a key of a table, write {meant}"),
                     None => why,
                 };
@@ -88,16 +90,26 @@ impl From<Problem> for ConfigError {
     }
 }
 
-/// Returns the name that was probably intended if `variable` has only one underscore between a
-/// table and its key. For `A_HTTP_LISTEN` this is `A_HTTP__LISTEN`, if `http` is among the keys
-/// that `why` lists.
-fn with_two_underscores(variable: &str, why: &str) -> Option<String> {
-    let (field, expected) = why.strip_prefix("unknown field `")?.split_once('`')?;
-    let prefix = variable.strip_suffix(&*field.to_uppercase())?;
-    let is_key = |name: &str| expected.split('`').skip(1).step_by(2).any(|key| key == name);
-    let (end, _) = field.match_indices('_').find(|&(end, _)| is_key(&field[..end]))?;
-    let (table, key) = (&field[..end], field[end..].trim_start_matches('_'));
-    Some(format!("{prefix}{}__{}", table.to_uppercase(), key.to_uppercase()))
+/// An unknown key that begins with a known one and an underscore, as `http_listen` does with `http`.
+#[derive(Debug)]
+pub(crate) struct JoinedKey {
+    table: String,
+    /// The part after the table, with its underscores.
+    rest: String,
+}
+
+impl JoinedKey {
+    pub(crate) fn of(unknown: &str, known: &[&str]) -> Option<Self> {
+        let (end, _) = unknown.match_indices('_').find(|it| known.contains(&&unknown[..it.0]))?;
+        Some(Self { table: unknown[..end].to_uppercase(), rest: unknown[end..].to_uppercase() })
+    }
+
+    /// Returns the name of `variable` with two underscores after the table: `A_HTTP__LISTEN` for `A_HTTP_LISTEN`.
+    pub(crate) fn with_two_underscores(&self, variable: &str) -> Option<Box<str>> {
+        let Self { table, rest } = self;
+        let prefix = variable.strip_suffix(rest.as_str())?.strip_suffix(table.as_str())?;
+        Some(format!("{prefix}{table}__{}", rest.trim_start_matches('_')).into())
+    }
 }
 
 #[cfg(test)]
@@ -106,11 +118,11 @@ mod tests {
 
     #[test]
     fn for_a_variable_with_one_underscore_after_a_table_the_name_with_two_is_suggested() {
-        let why = "unknown field `http_listen`, expected one of `run`, `http`";
-        let meant = with_two_underscores("A_HTTP_LISTEN", why);
-        assert_eq!(meant.as_deref(), Some("A_HTTP__LISTEN"));
-        let other = "unknown field `htp_listen`, expected one of `run`, `http`";
-        assert_eq!(with_two_underscores("A_HTP_LISTEN", other), None);
-        assert_eq!(with_two_underscores("A_RUN", "invalid type: string"), None);
+        let meant = |variable: &str, key: &str| {
+            JoinedKey::of(key, &["run", "http"])?.with_two_underscores(variable)
+        };
+        assert_eq!(meant("A_HTTP_LISTEN", "http_listen").as_deref(), Some("A_HTTP__LISTEN"));
+        assert_eq!(meant("A_HTP_LISTEN", "htp_listen"), None);
+        assert_eq!(meant("A_RUN", "http_listen"), None);
     }
 }

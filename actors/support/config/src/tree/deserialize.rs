@@ -12,7 +12,7 @@ use umbel_secret::{SECRET, if_name, without_value};
 
 use super::scalar::{self, Guess};
 use super::{Tree, Value};
-use crate::error::Problem;
+use crate::error::{JoinedKey, Problem};
 use crate::place::Place;
 
 /// The names that the `toml` crates use to request a date.
@@ -28,9 +28,21 @@ pub struct Fault {
     is_rooted: bool,
     place: Option<Place>,
     is_missing: bool,
+    joined: Option<Box<JoinedKey>>,
 }
 
 impl Fault {
+    fn new(why: String) -> Self {
+        Self {
+            why,
+            path: Vec::new(),
+            is_rooted: false,
+            place: None,
+            is_missing: false,
+            joined: None,
+        }
+    }
+
     fn at(mut self, tree: &Tree) -> Self {
         if self.place.is_none() {
             self.place = Some(tree.place.clone());
@@ -55,8 +67,12 @@ impl Fault {
             let between = if name.ends_with('_') { "" } else { "__" };
             place = Place::Variable(format!("{name}{between}{}", key.to_uppercase()).into());
         }
+        let meant = match (&place, &self.joined) {
+            (Place::Variable(name), Some(joined)) => joined.with_two_underscores(name),
+            _ => None,
+        };
         let (key, why) = (path.join("."), self.why);
-        Problem { key, why, place, is_missing: self.is_missing }
+        Problem { key, why, place, is_missing: self.is_missing, meant }
     }
 }
 
@@ -70,12 +86,13 @@ impl std::error::Error for Fault {}
 
 impl Error for Fault {
     fn custom<T: fmt::Display>(why: T) -> Self {
-        let why = without_value(&why.to_string());
-        Self { why, path: Vec::new(), is_rooted: false, place: None, is_missing: false }
+        Self::new(without_value(&why.to_string()))
     }
 
     fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
-        Self::custom(value::Error::unknown_field(if_name(field), expected))
+        let field = if_name(field);
+        let joined = JoinedKey::of(field, expected).map(Box::new);
+        Self { joined, ..Self::custom(value::Error::unknown_field(field, expected)) }
     }
 
     fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
@@ -84,7 +101,7 @@ impl Error for Fault {
 
     fn missing_field(field: &'static str) -> Self {
         let why = format!("missing field `{field}`");
-        Self { why, path: vec![field.to_owned()], is_rooted: false, place: None, is_missing: true }
+        Self { path: vec![field.to_owned()], is_missing: true, ..Self::new(why) }
     }
 }
 
