@@ -40,8 +40,8 @@ use crate::topics::{Backlogs, HeldCredit, Interests, Losses, Sink};
 /// The protocol versions that this build supports.
 ///
 /// Raise `max` when a change to the protocol, or to its limits, would make an older node
-/// misinterpret a message; see the test `each_protocol_version_has_its_constants`. Keep `min` at
-/// the version of the previous release.
+/// misinterpret a message; see the test `each_protocol_version_has_its_constants`. Keep `min` while
+/// the nodes of that version can still take part, so that they can be replaced one at a time.
 pub(crate) const PROTOCOL: VersionRange = VersionRange { min: 5, max: 5 };
 
 /// Interval at which tasks that wait for a lane check it again.

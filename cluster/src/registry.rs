@@ -423,13 +423,6 @@ impl Node {
     pub fn discovery<M: RemoteMessage>(&self, query: impl Into<Query>) -> Discovery<M> {
         Discovery::new(self.context().clone(), query.into())
     }
-
-    /// Returns a live view of the actors that match `query`: the former name of [`Node::discovery`].
-    #[deprecated(note = "renamed to `Node::discovery`")]
-    #[must_use]
-    pub fn watch<M: RemoteMessage>(&self, query: impl Into<Query>) -> Discovery<M> {
-        self.discovery(query)
-    }
 }
 
 impl NodeContext {

@@ -103,9 +103,6 @@ mod stopper;
 mod supervisor;
 mod unfinished_tasks;
 
-/// The former name of [`ChildExit`].
-#[doc(no_inline)]
-pub use crate::exit::ChildExit as Exit;
 pub use crate::{
     backoff::Backoff,
     error::{ChildError, GaveUp, InvalidChildSpec, StartError, SupervisorGone},
@@ -119,10 +116,6 @@ pub use crate::{
     spec::{ChildKind, ChildSpec},
     supervisor::Supervisor,
 };
-/// The former names. They are not deprecated type aliases, through which a program could not import variants:
-/// `use umbel_supervision::Happening::Started`.
-#[doc(hidden)]
-pub use crate::{error::InvalidChildSpec as Senseless, event::EventKind as Happening};
 
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]

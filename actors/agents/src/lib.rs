@@ -131,9 +131,6 @@ pub use futures_util::future::BoxFuture;
 pub use handle::{AgentRef, Approval, Event, Turn, TypedTurn};
 pub use health::Health;
 pub use life::{State, Status, TransitionError};
-/// Another name for [`ChatMessage`].
-#[doc(no_inline)]
-pub use model::ChatMessage as Message;
 pub use model::{
     About, Answer, CachedTokens, ChatMessage, Embedder, Finish, Model, ModelError, ModelRequest,
     Script, TextSink, ToolCall, ToolChoice, Usage,

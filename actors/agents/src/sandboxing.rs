@@ -129,7 +129,7 @@ impl Sandboxing {
                 loss = match (&saved, unfit) {
                     (Some(saved), _) => self.restore(sandboxes, &sandbox, &owner, saved).await?,
                     (None, Some(_)) => Some("its template has changed".into()),
-                    // Earlier releases have recorded no sandboxes.
+                    // A stored session can have run commands without a record of their sandbox.
                     (None, None)
                         if recorded.is_some() || (need.has_run && record.sandboxes.is_empty()) =>
                     {

@@ -160,10 +160,6 @@ pub mod __private {
     pub use crate::registration::{healthy_within, tolerated_child};
 }
 
-/// Former documentation. It has no items.
-#[deprecated(note = "this module is empty")]
-pub mod comparison {}
-
 pub use builder::{Plan, RuntimeBuilder};
 #[cfg(feature = "database")]
 pub use config::DatabaseConfig;

@@ -105,13 +105,6 @@ mod service;
 mod services;
 mod spans;
 
-/// Former documentation. It has no items.
-#[deprecated(note = "this module is empty")]
-pub mod comparison {}
-
-/// The former name of [`CallContext`].
-#[doc(no_inline)]
-pub use call::CallContext as Context;
 pub use call::{Call, CallContext, RequestId};
 pub use chain::{Chain, Next};
 pub use config::{

@@ -23,7 +23,7 @@ pub enum ServiceMessage {
     Figures(Reply<Figures>),
 }
 
-/// The method that asks for a remembered outcome. An older host answers that it has no such method.
+/// The method that asks for a remembered outcome. A host without that outcome answers that it has no such method.
 pub(crate) const OUTCOME_OF: &str = "umbel.outcome_of";
 
 impl ServiceMessage {

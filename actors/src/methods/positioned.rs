@@ -22,8 +22,8 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     /// The actor starts no other turn while its earlier turns commit and its holder reads the position. So this call
     /// costs up to two round trips to the database more than a plain one.
     ///
-    /// A holder of an earlier release reports no position, nor does one whose database takes more than a second. The
-    /// call is then repeated until the actor records no event during it.
+    /// A holder whose database takes more than a second reports no position. The call is then repeated until the
+    /// actor records no event during it.
     ///
     /// # Errors
     /// Returns the same errors as the awaited call. Returns [`Error::Unsupported`] if the handle of a durable trait

@@ -72,7 +72,7 @@ async fn only_one_storage_can_use_a_directory() {
     open(directory.path()).await;
 }
 
-/// Over NFS, other machines see only the lock of the file. Older versions lock only the directory.
+/// Over NFS, other machines see only the lock of the file. Other programs may lock only the directory.
 #[cfg(unix)]
 #[tokio::test]
 async fn each_of_the_two_locks_blocks_another_storage() {

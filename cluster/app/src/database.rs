@@ -50,7 +50,7 @@ impl AppBuilder {
 
     /// Reports to the caller that a new state violates a unique index on `umbel_state`, so that a route answers 409 and not 500.
     ///
-    /// The caller gets [`NotUnique`](umbel_durable::DurableError::NotUnique). Upgrade all nodes from release 0.1.1 first.
+    /// The caller gets [`NotUnique`](umbel_durable::DurableError::NotUnique).
     /// [`SqlStore::report_unique_violations`](umbel_durable_sql::SqlStore::report_unique_violations) has the details.
     ///
     /// ```

@@ -56,7 +56,7 @@ def certificate(name, *options):
 class Pod:
     """A process in a copy of the image. The copy stays when the pod is deleted, and with it the claimed volume."""
 
-    def __init__(self, name, arguments=()):
+    def __init__(self, name):
         self.name, self.ip, self.root, self.log = name, next(ADDRESSES), Path(name), Path(f"{name}.log")
         self.mounts = {it["name"]: self.root / it["mountPath"].lstrip("/") for it in CONTAINER["volumeMounts"]}
         if not self.root.exists():
@@ -79,10 +79,8 @@ class Pod:
         for it in CONTAINER["env"]:
             value = it.get("value") or fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
             self.env[it["name"]] = re.sub(r"\$\((\w+)\)", lambda found: self.env[found[1]], value)
-        if arguments:
-            self.env = {key: value for key, value in self.env.items() if not key.startswith("UMBEL_RUNTIME_")}
         log = self.log.open("a")
-        self.process = self.execute(*IMAGE["args"], *arguments, stdout=log, stderr=log)
+        self.process = self.execute(*IMAGE["args"], stdout=log, stderr=log)
 
     def execute(self, *command, **options):
         user = "--userspec={runAsUser}:{runAsGroup} --groups={fsGroup}".format(**SECURITY).split()
@@ -183,19 +181,6 @@ def check():
     for name in names:
         Pod(name)
     until_ready()
-
-    # The manifest of version 0.1.0 has arguments instead of variables. Its pods start on new disks here.
-    for pod in list(pods.values()):
-        pod.process.kill()
-        pod.wait()
-        shutil.rmtree(pod.mounts["data"])
-    for pod in [Pod(name, ["visits-nodes:7401", *names]) for name in names]:
-        until(f"{pod.name} to be ready", lambda: pod.request("probes", "/readyz") is not None)
-        assert (pod.mounts["data"] / "voter/ownership.journal").exists()
-    until_ready()
-    until("one cluster", lambda: 'umbel_members{state="up"} 3' in pod.request("probes", "/metrics"))
-    pod.process.terminate()
-    assert pod.wait() == 0
 
 
 if __name__ == "__main__":

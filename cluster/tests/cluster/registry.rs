@@ -140,15 +140,6 @@ async fn pick_uses_the_current_actors_and_consumes_no_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_deprecated_name_of_discovery_still_works() {
-    let node = start(&MemoryNetwork::new(), "a", &[]).await;
-    node.register("orders", &worker(&node).await).await.unwrap();
-    #[expect(deprecated)]
-    let discovery = node.watch::<EchoMessage>("orders");
-    assert_eq!(discovery.instances().len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
 async fn after_a_link_returns_both_nodes_agree_on_all_entries() {
     let network = MemoryNetwork::new();
     let a = start(&network, "a", &[]).await;

@@ -100,7 +100,7 @@ impl Service for Pinged {
 }
 
 impl Handle<Ping> for Pinged {
-    async fn handle(&self, _: Ping, _: &services::Context) -> Result<(), services::Failure> {
+    async fn handle(&self, _: Ping, _: &services::CallContext) -> Result<(), services::Failure> {
         Ok(())
     }
 }

@@ -14,7 +14,8 @@ use umbel_actors::System;
 use umbel_actors::storage::DirStorage;
 use umbel_agents::*;
 use umbel_services::{
-    Context, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager, ServiceOptions,
+    CallContext, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager,
+    ServiceOptions,
 };
 
 pub const MINUTE: Duration = Duration::from_secs(60);
@@ -62,7 +63,7 @@ impl Service for Shop {
 }
 
 impl Handle<Pay> for Shop {
-    async fn handle(&self, Pay { cents }: Pay, _: &Context) -> Result<String, Failure> {
+    async fn handle(&self, Pay { cents }: Pay, _: &CallContext) -> Result<String, Failure> {
         self.paid.lock().push(cents);
         drop(self.receipts.lock().await);
         Ok(format!("paid {cents}"))
@@ -70,7 +71,7 @@ impl Handle<Pay> for Shop {
 }
 
 impl Handle<Echo> for Shop {
-    async fn handle(&self, Echo { text, times }: Echo, _: &Context) -> Result<String, Failure> {
+    async fn handle(&self, Echo { text, times }: Echo, _: &CallContext) -> Result<String, Failure> {
         match &*text {
             "fail" => Err(Failure::new("sold out")),
             "panic" => panic!("a test"),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use umbel_modules::{Event, Failure, Module, ModuleContext, Registration, RuntimeOptions};
-use umbel_services::{Context, Handle, Method, Methods, Service, ServiceHost};
+use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
 
 /// A log of what has happened, in order.
 #[derive(Clone, Default)]
@@ -209,7 +209,7 @@ impl Service for TestService {
 }
 
 impl Handle<Ask> for TestService {
-    async fn handle(&self, _: Ask, _: &Context) -> Result<(String, u64), Failure> {
+    async fn handle(&self, _: Ask, _: &CallContext) -> Result<(String, u64), Failure> {
         // Take some time, so that an instance may be replaced during the call.
         tokio::time::sleep(Duration::from_millis(1)).await;
         Ok((self.answer.to_owned(), self.generation))
@@ -220,7 +220,7 @@ impl Handle<AskOther> for TestService {
     async fn handle(
         &self,
         AskOther(other): AskOther,
-        _: &Context,
+        _: &CallContext,
     ) -> Result<(String, u64), Failure> {
         Ok(self.context.services().call(&other, Ask).await?)
     }
@@ -243,7 +243,7 @@ pub async fn until(what: &str, holds: impl FnMut() -> bool) {
 }
 
 impl Handle<Hang> for TestService {
-    async fn handle(&self, _: Hang, _: &Context) -> Result<(), Failure> {
+    async fn handle(&self, _: Hang, _: &CallContext) -> Result<(), Failure> {
         std::future::pending().await
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use umbel_actors::System;
 use umbel_services::{
-    CallOptions, Context, Failure, Handle, HandleBatch, HostOptions, Method, Methods, Service,
+    CallContext, CallOptions, Failure, Handle, HandleBatch, HostOptions, Method, Methods, Service,
     ServiceHost, ServiceManager,
 };
 
@@ -183,7 +183,7 @@ impl Service for Desk {
 }
 
 impl Handle<Echo> for Desk {
-    async fn handle(&self, Echo(text): Echo, context: &Context) -> Result<String, Failure> {
+    async fn handle(&self, Echo(text): Echo, context: &CallContext) -> Result<String, Failure> {
         Execution::begin(&self.book).end();
         self.book.headers.lock().clone_from(&context.headers);
         Ok(text)
@@ -191,7 +191,7 @@ impl Handle<Echo> for Desk {
 }
 
 impl Desk {
-    async fn wait(&self, context: &Context) -> Result<u32, Failure> {
+    async fn wait(&self, context: &CallContext) -> Result<u32, Failure> {
         let execution = Execution::begin(&self.book);
         self.book.gate.acquire().await?.forget();
         execution.end();
@@ -200,19 +200,19 @@ impl Desk {
 }
 
 impl Handle<Wait> for Desk {
-    async fn handle(&self, _: Wait, context: &Context) -> Result<u32, Failure> {
+    async fn handle(&self, _: Wait, context: &CallContext) -> Result<u32, Failure> {
         self.wait(context).await
     }
 }
 
 impl Handle<WaitAgain> for Desk {
-    async fn handle(&self, _: WaitAgain, context: &Context) -> Result<u32, Failure> {
+    async fn handle(&self, _: WaitAgain, context: &CallContext) -> Result<u32, Failure> {
         self.wait(context).await
     }
 }
 
 impl Handle<Work> for Desk {
-    async fn handle(&self, Work(millis): Work, _: &Context) -> Result<(), Failure> {
+    async fn handle(&self, Work(millis): Work, _: &CallContext) -> Result<(), Failure> {
         let execution = Execution::begin(&self.book);
         sleep(Duration::from_millis(millis)).await;
         execution.end();
@@ -229,7 +229,7 @@ impl Drop for PanicOnDrop {
 }
 
 impl Handle<Fail> for Desk {
-    async fn handle(&self, fail: Fail, _: &Context) -> Result<u64, Failure> {
+    async fn handle(&self, fail: Fail, _: &CallContext) -> Result<u64, Failure> {
         Execution::begin(&self.book).end();
         match fail {
             Fail::Panic => panic!("the desk has collapsed"),

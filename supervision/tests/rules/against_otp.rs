@@ -7,7 +7,7 @@ use std::{
 
 use proptest::{collection::vec, prelude::*, sample::Index, strategy::Strategy as _};
 use umbel_supervision::{
-    AutoShutdown, Backoff, Exit, Intensity, Restart, Strategy,
+    AutoShutdown, Backoff, ChildExit, Intensity, Restart, Strategy,
     engine::{ChildId, ChildRules, Command, Config, Ending, Engine, Input, Refusal, State, Ticket},
 };
 
@@ -141,14 +141,14 @@ impl Driver {
         driver.at(&path[1..], act);
         if let Some(ending) = driver.ended {
             let exit = match ending {
-                Ending::GaveUp(_) => Exit::Failed("gave up".into()),
-                _ => Exit::Stopped("shutdown".into()),
+                Ending::GaveUp(_) => ChildExit::Failed("gave up".into()),
+                _ => ChildExit::Stopped("shutdown".into()),
             };
             self.exit(&path[0], exit);
         }
     }
 
-    fn exit(&mut self, name: &str, exit: Exit) {
+    fn exit(&mut self, name: &str, exit: ChildExit) {
         if let Some(mut driver) = self.below.remove(name)
             && driver.ended.is_none()
             && !exit.is_abnormal()
@@ -268,8 +268,8 @@ fn apply_to_model(model: &mut Model, what: &Action, name: &str) {
 fn apply_to_driver(driver: &mut Driver, what: &Action, name: &str) {
     let ticket = Ticket(1);
     match what {
-        Action::Exit { abnormal: true } => driver.exit(name, Exit::Killed),
-        Action::Exit { abnormal: false } => driver.exit(name, Exit::Normal),
+        Action::Exit { abnormal: true } => driver.exit(name, ChildExit::Killed),
+        Action::Exit { abnormal: false } => driver.exit(name, ChildExit::Normal),
         Action::Pass(_) => {}
         Action::Start(restart, significant) => {
             driver.add(&new_child(name, restart, significant), ticket);

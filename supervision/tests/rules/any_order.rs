@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use proptest::{collection::vec, prelude::*, strategy::Strategy as _};
 use umbel_supervision::{
-    AutoShutdown, Backoff, Exit, Intensity, Restart, Strategy,
+    AutoShutdown, Backoff, ChildExit, Intensity, Restart, Strategy,
     engine::{ChildId, ChildRules, Command, Config, Ending, Engine, Input, State, Ticket},
 };
 
@@ -233,7 +233,7 @@ impl World {
         } else if !self.is_ending() {
             self.ledger.ended(id, restart, abnormal, self.counted());
         }
-        self.feed(Input::Exited(id, if abnormal { Exit::Killed } else { Exit::Normal }));
+        self.feed(Input::Exited(id, if abnormal { ChildExit::Killed } else { ChildExit::Normal }));
     }
 
     fn add(&mut self, n: usize, restart: Restart, backoff: Backoff) {

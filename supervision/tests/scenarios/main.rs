@@ -4,7 +4,6 @@
 mod deadline;
 mod drops;
 mod dynamic;
-mod former_names;
 mod group;
 mod nested;
 mod observe;

@@ -1,8 +1,8 @@
 use std::{sync::Arc, time::Duration};
 
 use umbel_supervision::{
-    Backoff, ChildKind, ChildSpec, ChildState, EventKind, Exit, Observed, Strategy, Supervisor,
-    SupervisorRef, SupervisorSnapshot,
+    Backoff, ChildExit, ChildKind, ChildSpec, ChildState, EventKind, Observed, Strategy,
+    Supervisor, SupervisorRef, SupervisorSnapshot,
 };
 
 use crate::fixture::{Act, Fixture, SECOND, Script, fail, send, until_state};
@@ -122,7 +122,7 @@ async fn the_event_stream_of_a_tree_is_ordered_and_ends_with_the_tree() {
     root.terminate_child("pool").await.unwrap();
     root.stop().await;
 
-    let failed = || EventKind::Ended { exit: Exit::Failed("test failure".into()) };
+    let failed = || EventKind::Ended { exit: ChildExit::Failed("test failure".into()) };
     let reason = "supervisor `pool` gave up: more than 1 restarts within 5s, the last one for \
                   child `p` (failed: test failure)";
     let stopped = || EventKind::Stopped { killed: false };
@@ -133,7 +133,7 @@ async fn the_event_stream_of_a_tree_is_ordered_and_ends_with_the_tree() {
         ("root/pool/p", failed()),
         ("root/pool", EventKind::Escalated { reason: reason.into() }),
         ("root/pool", stopped()),
-        ("root/pool", EventKind::Ended { exit: Exit::Failed(reason.into()) }),
+        ("root/pool", EventKind::Ended { exit: ChildExit::Failed(reason.into()) }),
         ("root/pool", EventKind::Started),
         ("root/pool", EventKind::Restarted { restarts: 1 }),
         ("root/pool", stopped()),

@@ -6,8 +6,8 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 use tokio::time::Instant;
 use umbel_supervision::{
-    ChildError, ChildSpec, ChildState, EventKind, Exit, InvalidChildSpec, Observed, Probe, Restart,
-    StartError, Strategy, Supervisor, SupervisorRef,
+    ChildError, ChildExit, ChildSpec, ChildState, EventKind, InvalidChildSpec, Observed, Probe,
+    Restart, StartError, Strategy, Supervisor, SupervisorRef,
 };
 
 use crate::fixture::{Act, Fixture, SECOND, Script, cell_of, send, state_of, until, until_state};
@@ -36,7 +36,7 @@ async fn a_child_that_hangs_is_killed_after_the_probe_timeout_and_restarted() {
     };
     let within = 5 * SECOND;
     assert_eq!(next_event(&mut events).await, (6 * SECOND, EventKind::Unresponsive { within }));
-    let ended = EventKind::Ended { exit: Exit::Unresponsive(within) };
+    let ended = EventKind::Ended { exit: ChildExit::Unresponsive(within) };
     assert_eq!(next_event(&mut events).await, (6 * SECOND, ended));
     let restarted = EventKind::Restarted { restarts: 1 };
     assert_eq!(next_event(&mut events).await, (6 * SECOND, restarted));

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use umbel::models::ModelServer;
 use umbel_agents::__private::Schedule;
 use umbel_agents::*;
-use umbel_services::{Context, Failure, Handle, Method, Methods, Service, ServiceHost};
+use umbel_services::{CallContext, Failure, Handle, Method, Methods, Service, ServiceHost};
 use umbel_testkit::agents::bench::{Done, Stage, first_texts, measure, run_parts, size};
 
 #[derive(Clone, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
@@ -40,7 +40,7 @@ impl Service for Counter {
 }
 
 impl Handle<Count> for Counter {
-    async fn handle(&self, count: Count, _: &Context) -> Result<usize, Failure> {
+    async fn handle(&self, count: Count, _: &CallContext) -> Result<usize, Failure> {
         Ok(count.n)
     }
 }

@@ -34,7 +34,8 @@ pub(crate) async fn divide(
     let mut folders = BTreeMap::<String, Vec<String>>::new();
     for entry in entries {
         // The name of a mark is a digest. Any other file is not Umbel's.
-        let is_mark = matches!(entry.name.as_bytes(), [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit());
+        let start = entry.name.as_bytes().get(..2);
+        let is_mark = start.is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit));
         if is_mark && !entry.is_directory {
             folders.entry(subfolder(root, &entry.name)).or_default().push(entry.name);
         }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::Answer;
 
-/// The entry of `Answer::opaque` for the counts, because `Answer` and `Usage` can gain no field. It is never stored.
+/// The entry of `Answer::opaque` for the counts. It is never stored.
 const ENTRY: &str = "umbel-cached/1";
 
 /// The parts of [`Usage::input`](crate::Usage::input) that a server's prompt cache has supplied or stored.

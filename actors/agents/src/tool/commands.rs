@@ -97,7 +97,7 @@ impl Commands {
 
     /// Creates a sandbox with as much of a booking as the host can enforce.
     ///
-    /// Earlier releases enforced no booking, and their programs must still run on every host.
+    /// A booking mainly decides which turns run together, so a host that cannot enforce it still runs the command.
     async fn create(
         &self,
         owner: &str,

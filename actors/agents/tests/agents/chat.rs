@@ -30,10 +30,10 @@ pub(crate) fn client(url: &str, model: &str) -> OpenAi {
 /// Sends a conversation of questions and answers, and returns the pieces of the next answer.
 pub(crate) async fn chat(client: OpenAi, texts: &[&str]) -> Result<Vec<String>, ModelError> {
     let (mut request, pieces) = (ModelRequest::default(), Mutex::new(Vec::new()));
-    request.messages.push(Message::System("ignored".into()));
+    request.messages.push(ChatMessage::System("ignored".into()));
     request.messages.extend(texts.iter().enumerate().map(|(at, text)| match at % 2 {
-        0 => Message::User(text.to_string()),
-        _ => Message::Assistant(Answer::text(*text)),
+        0 => ChatMessage::User(text.to_string()),
+        _ => ChatMessage::Assistant(Answer::text(*text)),
     }));
     client.call(&request, &|it| pieces.lock().push(it.to_owned())).await?;
     Ok(pieces.into_inner())
@@ -59,9 +59,9 @@ async fn a_chat_without_a_key_brings_its_history_which_is_distrusted_and_forgott
     let model = Script::new().when("pay", Script::new().calls(Pay { cents: 1 })).then(all);
     let (agents, url) = serve(&place, model).await;
     let echo = chat(client(&url, "desk"), &["one", "two", "three"]).await.unwrap();
-    let history: Vec<Message> = serde_json::from_str(&echo.concat()).unwrap();
-    let [one, three] = ["one", "three"].map(|it| Message::User(it.into()));
-    assert_eq!(history, [one, Message::Assistant(Answer::text("two")), three]);
+    let history: Vec<ChatMessage> = serde_json::from_str(&echo.concat()).unwrap();
+    let [one, three] = ["one", "three"].map(|it| ChatMessage::User(it.into()));
+    assert_eq!(history, [one, ChatMessage::Assistant(Answer::text("two")), three]);
     // The caller hangs up while the payment waits.
     tokio::select! {
         answer = chat(client(&url, "desk"), &["one", "two", "pay"]) => panic!("{answer:?}"),
@@ -369,7 +369,8 @@ async fn cached_tokens_reach_the_metrics_and_a_chat_plain_or_streamed() {
     let model = Script::new().answers(Answer { usage, ..Answer::text("Hi") }.with_cached(cached));
     let place = Place::new().await;
     let (_agents, url) = serve(&place, model).await;
-    let request = ModelRequest { messages: vec![Message::User("Hi".into())], ..Default::default() };
+    let request =
+        ModelRequest { messages: vec![ChatMessage::User("Hi".into())], ..Default::default() };
     for is_streamed in [false, true] {
         let client = client(&url, "desk").parameter("stream", is_streamed);
         let answer = client.call(&request, &|_| {}).await.unwrap();

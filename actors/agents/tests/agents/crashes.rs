@@ -158,9 +158,11 @@ fn strict(sizes: Vec<usize>, window_tokens: u64) -> Script {
             let (mut open, mut seen) = (BTreeSet::new(), BTreeSet::new());
             for message in &request.messages {
                 match message {
-                    Message::Tool { id, text } => assert!(open.remove(id) && text != "[pending]"),
+                    ChatMessage::Tool { id, text } => {
+                        assert!(open.remove(id) && text != "[pending]")
+                    }
                     _ if !open.is_empty() => panic!("{open:?} have no results"),
-                    Message::Assistant(it) => assert!(
+                    ChatMessage::Assistant(it) => assert!(
                         it.calls.iter().all(|it| open.insert(&it.id) && seen.insert(&it.id))
                     ),
                     _ => {}

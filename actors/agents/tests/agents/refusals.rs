@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use umbel_agents::*;
-use umbel_services::{Context, Failure, Handle, Method, Methods, Service, ServiceHost};
+use umbel_services::{CallContext, Failure, Handle, Method, Methods, Service, ServiceHost};
 use umbel_testkit::agents::*;
 use umbel_testkit::http;
 
@@ -47,7 +47,7 @@ async fn the_model_reads_why_the_repetition_of_an_interrupted_call_was_refused()
         }
     }
     impl Handle<Hang> for Slow {
-        async fn handle(&self, _: Hang, _: &Context) -> Result<(), Failure> {
+        async fn handle(&self, _: Hang, _: &CallContext) -> Result<(), Failure> {
             std::future::pending().await
         }
     }

@@ -21,7 +21,7 @@ pub struct Run {
     pub(crate) input: Option<String>,
     pub(crate) stdin: String,
     pub(crate) file_name: Option<String>,
-    /// Earlier nodes have no such field, so it never crosses a link.
+    /// The method that gets the run sets this, because only some methods return files.
     #[serde(skip)]
     pub(crate) wants_files: bool,
 }

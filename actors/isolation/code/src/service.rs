@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use umbel_services::{
-    Context, Failure, Handle, HostOptions, Method, Methods, Service, ServiceHost,
+    CallContext, Failure, Handle, HostOptions, Method, Methods, Service, ServiceHost,
 };
 
 use crate::code::QUEUE_WAIT;
@@ -61,7 +61,7 @@ impl Service for Code {
 }
 
 impl Handle<RunCode> for Code {
-    async fn handle(&self, RunCode(run): RunCode, _: &Context) -> Result<Done, Failure> {
+    async fn handle(&self, RunCode(run): RunCode, _: &CallContext) -> Result<Done, Failure> {
         self.run(run).await.map_err(failure)
     }
 }
@@ -70,7 +70,7 @@ impl Handle<ValidateCode> for Code {
     async fn handle(
         &self,
         ValidateCode(run): ValidateCode,
-        _: &Context,
+        _: &CallContext,
     ) -> Result<Option<SyntaxError>, Failure> {
         self.validate(&run.language, &run.code).await.map_err(failure)
     }

@@ -10,9 +10,7 @@ use crate::error::{SandboxError, require};
 pub(crate) const OUTPUT_BYTES_MAX: usize = 2 << 20;
 const INPUT_BYTES_MAX: usize = 2 << 20;
 const TEXT_BYTES_MAX: usize = 128 << 10;
-/// The entry of `env` that holds the working directory, because the encoding of a command is fixed.
-///
-/// No variable can have this name, so an older node refuses the command instead of running it elsewhere.
+/// The entry of `env` that holds the working directory. No variable can have this name.
 pub(crate) const DIRECTORY: &str = "=directory";
 
 /// A program with its arguments. No shell interprets them.

@@ -153,7 +153,7 @@ impl Resources {
     }
 }
 
-/// Returns whether a runtime is gVisor. It is not stored, so that earlier releases read the template.
+/// Returns whether a runtime is gVisor, which a stored template leaves out.
 pub(crate) fn is_default_runtime(runtime: &Option<ContainerRuntime>) -> bool {
     runtime.unwrap_or_default() == ContainerRuntime::Gvisor
 }

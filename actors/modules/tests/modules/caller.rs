@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply};
 use umbel_modules::{Dependents, Event, Failure, Module, ModuleContext, Registration, Runtime};
 use umbel_modules::{HttpConfig, UnloadError};
-use umbel_services::{Context, Handle, Method, Methods, Service, ServiceHost};
+use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
 
 /// Unloads the module `quitter`, and reports the outcome.
 #[derive(Clone)]
@@ -71,7 +71,7 @@ impl Service for Quit {
 }
 
 impl Handle<Order> for Quit {
-    async fn handle(&self, _: Order, _: &Context) -> Result<(), Failure> {
+    async fn handle(&self, _: Order, _: &CallContext) -> Result<(), Failure> {
         self.run().await;
         Ok(())
     }

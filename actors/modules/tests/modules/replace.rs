@@ -329,7 +329,11 @@ impl umbel_services::Service for SlowService {
 }
 
 impl umbel_services::Handle<Ask> for SlowService {
-    async fn handle(&self, _: Ask, _: &umbel_services::Context) -> Result<(String, u64), Failure> {
+    async fn handle(
+        &self,
+        _: Ask,
+        _: &umbel_services::CallContext,
+    ) -> Result<(String, u64), Failure> {
         self.running.fetch_add(1, Ordering::SeqCst);
         self.release.acquire().await.unwrap().forget();
         self.running.fetch_sub(1, Ordering::SeqCst);

@@ -7,7 +7,7 @@ use umbel_database::{Database, DatabaseUrl, Migration};
 use umbel_modules::{
     Dependents, Failure, Module, ModuleContext, Registration, ReplaceError, Runtime, RuntimeOptions,
 };
-use umbel_services::{Context, Handle, Method, Methods, Service, ServiceHost};
+use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
 
 /// A service that works, or one that is unhealthy and fails all calls.
 struct Till {
@@ -25,7 +25,7 @@ impl Service for Till {
 }
 
 impl Handle<Ask> for Till {
-    async fn handle(&self, _: Ask, _: &Context) -> Result<<Ask as Method>::Answer, Failure> {
+    async fn handle(&self, _: Ask, _: &CallContext) -> Result<<Ask as Method>::Answer, Failure> {
         if self.is_stuck { Err(Failure::new("the till is stuck")) } else { Ok(("it".into(), 1)) }
     }
 }

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::support::{manager, system};
 use serde::{Deserialize, Serialize};
 use umbel_services::{
-    BreakerOptions, BreakerState, CallError, CallOptions, Chain, CircuitBreaker, Context, Executed,
-    Failure, Handle, Method, Methods, RequestId, Service, ServiceHost, ServiceManager,
+    BreakerOptions, BreakerState, CallContext, CallError, CallOptions, Chain, CircuitBreaker,
+    Executed, Failure, Handle, Method, Methods, RequestId, Service, ServiceHost, ServiceManager,
     ServiceOptions,
 };
 
@@ -47,13 +47,13 @@ impl Service for Stock {
 }
 
 impl Handle<Count> for Stock {
-    async fn handle(&self, _: Count, _: &Context) -> Result<(), Failure> {
+    async fn handle(&self, _: Count, _: &CallContext) -> Result<(), Failure> {
         Ok(self.query()?)
     }
 }
 
 impl Handle<Take> for Stock {
-    async fn handle(&self, _: Take, _: &Context) -> Result<(), Failure> {
+    async fn handle(&self, _: Take, _: &CallContext) -> Result<(), Failure> {
         Ok(self.query()?)
     }
 }

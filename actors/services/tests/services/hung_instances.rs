@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use umbel_services::{
-    CallError, CallOptions, Chain, Context, Failure, Handle, HostOptions, Logging, Method, Methods,
-    Service, ServiceHandle, ServiceHost, ServiceManager, ServiceOptions,
+    CallContext, CallError, CallOptions, Chain, Failure, Handle, HostOptions, Logging, Method,
+    Methods, Service, ServiceHandle, ServiceHost, ServiceManager, ServiceOptions,
 };
 
 use crate::support::*;
@@ -88,7 +88,7 @@ async fn a_refusal_of_the_second_copy_of_a_running_request_does_not_end_the_call
     }
 
     impl Handle<Pay> for Till {
-        async fn handle(&self, Pay(takes): Pay, _: &Context) -> Result<(), Failure> {
+        async fn handle(&self, Pay(takes): Pay, _: &CallContext) -> Result<(), Failure> {
             if self.0.swap(true, Ordering::SeqCst) {
                 return Err(Failure::new("this payment is in progress"));
             }

@@ -15,8 +15,8 @@ use tower::ServiceBuilder;
 use tower::limit::{ConcurrencyLimitLayer, RateLimitLayer};
 use tower::timeout::TimeoutLayer;
 use umbel_services::{
-    BreakerOptions, BreakerState, Bulkhead, Cache, CacheOptions, Call, CallError, CallOptions,
-    Chain, CircuitBreaker, ConfigFormat, Context, Failure, Fallback, Flow, Handle, HostOptions,
+    BreakerOptions, BreakerState, Bulkhead, Cache, CacheOptions, Call, CallContext, CallError,
+    CallOptions, Chain, CircuitBreaker, ConfigFormat, Failure, Fallback, Flow, Handle, HostOptions,
     Logging, Metering, Method, Methods, Middleware, Payload, RateLimit, Service, ServiceHandle,
     ServiceHost, ServiceManager, ServiceOptions, ServicesConfig,
 };
@@ -67,7 +67,7 @@ impl Middleware for Recorder {
         Ok(Flow::Continue)
     }
 
-    async fn after(&self, context: &Context, answer: Payload) -> Result<Payload, CallError> {
+    async fn after(&self, context: &CallContext, answer: Payload) -> Result<Payload, CallError> {
         self.log.note(format!("after {} {}", self.name, context.method));
         if self.refuses == Some("after") {
             return Err(CallError::BadAnswer { why: "not so".into() });
@@ -75,7 +75,7 @@ impl Middleware for Recorder {
         Ok(answer)
     }
 
-    async fn on_error(&self, _: &Context, why: CallError) -> Result<Payload, CallError> {
+    async fn on_error(&self, _: &CallContext, why: CallError) -> Result<Payload, CallError> {
         self.log.note(format!("on_error {} {}", self.name, why.kind()));
         Err(why)
     }
@@ -439,7 +439,7 @@ impl Service for Prices {
 }
 
 impl Handle<Below> for Prices {
-    async fn handle(&self, Below(limit): Below, _: &Context) -> Result<String, Failure> {
+    async fn handle(&self, Below(limit): Below, _: &CallContext) -> Result<String, Failure> {
         Ok(format!("{limit:?}"))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use umbel_services::{
-    CallError, Context, Failure, Handle, Hosted, Methods, Service, ServiceHost, ServiceManager,
+    CallContext, CallError, Failure, Handle, Hosted, Methods, Service, ServiceHost, ServiceManager,
     StartServiceError,
 };
 
@@ -52,7 +52,7 @@ impl Service for Table {
 }
 
 impl Handle<Echo> for Table {
-    async fn handle(&self, Echo(text): Echo, _: &Context) -> Result<String, Failure> {
+    async fn handle(&self, Echo(text): Echo, _: &CallContext) -> Result<String, Failure> {
         Ok(text)
     }
 }

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use umbel_actors::System;
 use umbel_services::{
-    CallError, CallOptions, Context, Executed, Failure, Handle, HostOptions, Method, Methods,
+    CallContext, CallError, CallOptions, Executed, Failure, Handle, HostOptions, Method, Methods,
     Service, ServiceHost, ServiceManager,
 };
 
@@ -60,13 +60,13 @@ impl Worker {
 }
 
 impl Handle<Once> for Worker {
-    async fn handle(&self, once: Once, _: &Context) -> Result<u32, Failure> {
+    async fn handle(&self, once: Once, _: &CallContext) -> Result<u32, Failure> {
         self.work(once).await
     }
 }
 
 impl Handle<Often> for Worker {
-    async fn handle(&self, Often(once): Often, _: &Context) -> Result<u32, Failure> {
+    async fn handle(&self, Often(once): Often, _: &CallContext) -> Result<u32, Failure> {
         self.work(once).await
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use crate::support::manager;
 use umbel_services::{
-    Context, Failure, Handle, HostOptions, Method, Methods, Service, ServiceHost,
+    CallContext, Failure, Handle, HostOptions, Method, Methods, Service, ServiceHost,
 };
 
 /// Owns an exclusive resource, such as a port.
@@ -42,7 +42,7 @@ impl Method for Hold {
 }
 
 impl Handle<Hold> for Owner {
-    async fn handle(&self, Hold: Hold, _: &Context) -> Result<(), Failure> {
+    async fn handle(&self, Hold: Hold, _: &CallContext) -> Result<(), Failure> {
         std::future::pending().await
     }
 }

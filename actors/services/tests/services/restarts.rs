@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use umbel_actors::Strategy;
 use umbel_actors::Supervisor;
 use umbel_services::{
-    CallError, Context, Directory, Executed, Failure, Handle, HostOptions, LocalDirectory, Methods,
-    Service, ServiceHost, ServiceManager,
+    CallContext, CallError, Directory, Executed, Failure, Handle, HostOptions, LocalDirectory,
+    Methods, Service, ServiceHost, ServiceManager,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -299,7 +299,7 @@ impl Service for BadHealthCheck {
 }
 
 impl Handle<Echo> for BadHealthCheck {
-    async fn handle(&self, Echo(text): Echo, _: &Context) -> Result<String, Failure> {
+    async fn handle(&self, Echo(text): Echo, _: &CallContext) -> Result<String, Failure> {
         Ok(text)
     }
 }
@@ -395,7 +395,7 @@ impl Service for DuplicateMethod {
 }
 
 impl Handle<Echo> for DuplicateMethod {
-    async fn handle(&self, Echo(text): Echo, _: &Context) -> Result<String, Failure> {
+    async fn handle(&self, Echo(text): Echo, _: &CallContext) -> Result<String, Failure> {
         Ok(text)
     }
 }

@@ -11,7 +11,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{Layer, Registry};
 use umbel_actors::{System, TraceContext, Traces};
 use umbel_services::{
-    Context, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager,
+    CallContext, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager,
 };
 
 /// Gives each span an id, and the trace of its parent, as a tracer does.
@@ -80,7 +80,7 @@ impl Handle<Trace> for Stage {
     async fn handle(
         &self,
         Trace { mut through }: Trace,
-        _: &Context,
+        _: &CallContext,
     ) -> Result<Vec<Option<u64>>, Failure> {
         tokio::task::yield_now().await;
         let mut traces = match through.pop() {

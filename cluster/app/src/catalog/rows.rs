@@ -1,6 +1,6 @@
 //! The rows of the catalog, and the questions about the data of a name. Each answer needs only a few rows of an index.
 //!
-//! The entries are states of a reserved kind. So every backup and copy has them, and older releases ignore them.
+//! The entries are states of a reserved kind. So every backup and copy has them.
 
 use std::collections::BTreeMap;
 

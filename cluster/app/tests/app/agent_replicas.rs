@@ -28,7 +28,7 @@ fn clerk(is_done: watch::Receiver<bool>) -> Script {
         let steps = request
             .messages
             .iter()
-            .filter(|it| matches!(it, umbel::agents::Message::Tool { .. }))
+            .filter(|it| matches!(it, umbel::agents::ChatMessage::Tool { .. }))
             .count() as u64;
         let (round, cents) = (steps / 3, key + AGENTS * (steps / 3));
         Ok(match steps % 3 {

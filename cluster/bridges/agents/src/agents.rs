@@ -25,7 +25,7 @@ use crate::inbox::Order;
 use crate::seat::{Host, SEATS, Seat};
 use crate::seats::{Seats, root_of};
 
-/// Number of shards of the seats. Nodes of all releases must agree on it.
+/// Number of shards of the seats. It is stored, and all nodes must agree on it.
 const SHARDS: u16 = 256;
 
 /// The agents of a cluster. All nodes must define the same kinds, and share one store of sessions.
@@ -113,8 +113,7 @@ impl ClusterAgents {
     /// Refuses a call of any node with a reason: see [`Agents::refuse_because`].
     ///
     /// # Errors
-    /// Returns the errors of [`Self::decide`] and of [`Agents::refuse_because`]. Returns [`AgentError::Denied`]
-    /// if the agent's node is of a release that knows no reasons. The approval then stays open.
+    /// Returns the errors of [`Self::decide`] and of [`Agents::refuse_because`].
     pub async fn refuse_because(
         &self,
         id: &str,
@@ -291,8 +290,7 @@ impl ClusterAgent {
     /// Returns the conversation: see [`AgentRef::transcript`].
     ///
     /// # Errors
-    /// Returns [`AgentError::Interrupted`] if the agent was unreachable for 60 s, or is on a node of a release
-    /// without transcripts.
+    /// Returns [`AgentError::Interrupted`] if the agent was unreachable for 60 s.
     pub async fn transcript(&self) -> Result<Transcript, AgentError> {
         self.seats.repeated(&self.name, &Order::Transcript).await
     }

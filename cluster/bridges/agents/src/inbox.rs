@@ -35,7 +35,7 @@ pub(crate) struct Inbox {
 #[message(remote, name = "umbel.AgentMail", __addressee = Service)]
 pub(crate) struct Mail(pub(crate) String, pub(crate) Reply<String>);
 
-/// A request to an agent. Nodes of earlier releases read it, so a variant never changes.
+/// A request to an agent. Other nodes read it, so a variant changes only with the protocol version.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Order {
     Send(Box<Prompt>),

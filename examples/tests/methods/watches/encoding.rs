@@ -1,4 +1,4 @@
-//! The bytes of a watch, on which all releases must agree.
+//! The bytes of a watch, on which all nodes of one protocol version must agree.
 
 use std::sync::{Arc, Mutex};
 

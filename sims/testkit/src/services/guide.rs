@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use umbel_services::{
-    CallError, CallOptions, Context, Failure, Handle, HandleBatch, HostOptions, Hosted, Method,
+    CallContext, CallError, CallOptions, Failure, Handle, HandleBatch, HostOptions, Hosted, Method,
     Methods, Service, ServiceHost, ServiceManager,
 };
 
@@ -75,13 +75,17 @@ impl Guide {
 }
 
 impl Handle<Visit> for Guide {
-    async fn handle(&self, Visit(services): Visit, _: &Context) -> Result<usize, Failure> {
+    async fn handle(&self, Visit(services): Visit, _: &CallContext) -> Result<usize, Failure> {
         self.visit(services).await
     }
 }
 
 impl Handle<Spread> for Guide {
-    async fn handle(&self, Spread(calls, next): Spread, context: &Context) -> Result<(), Failure> {
+    async fn handle(
+        &self,
+        Spread(calls, next): Spread,
+        context: &CallContext,
+    ) -> Result<(), Failure> {
         let service = self.services.service(&context.service);
         let calls = (0..calls).map(|_| service.call_with(once(), Visit(next.clone())));
         futures_util::future::try_join_all(calls).await?;

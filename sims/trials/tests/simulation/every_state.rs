@@ -14,7 +14,7 @@ use umbel_actors::System;
 use umbel_cluster::Node;
 use umbel_cluster_services::ClusterDirectory;
 use umbel_services::{
-    Call, CallError, CallOptions, Chain, Context, Executed, Failure, Flow, Handle, HostOptions,
+    Call, CallContext, CallError, CallOptions, Chain, Executed, Failure, Flow, Handle, HostOptions,
     Hosted, Method, Methods, Middleware, Service, ServiceHost, ServiceManager,
 };
 use umbel_sims::Fault;
@@ -115,14 +115,14 @@ impl Service for Till {
 }
 
 impl Handle<Keep> for Till {
-    async fn handle(&self, _: Keep, _: &Context) -> Result<(), Failure> {
+    async fn handle(&self, _: Keep, _: &CallContext) -> Result<(), Failure> {
         sleep(2 * LASTS).await;
         Ok(())
     }
 }
 
 impl Handle<Pay> for Till {
-    async fn handle(&self, _: Pay, context: &Context) -> Result<u32, Failure> {
+    async fn handle(&self, _: Pay, context: &CallContext) -> Result<u32, Failure> {
         if self.state == State::BeforeItsRetry && context.attempt == 1 {
             return Err(Failure::new("count again").transient());
         }

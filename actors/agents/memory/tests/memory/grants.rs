@@ -72,8 +72,10 @@ async fn a_confirmation_does_not_overrule_a_holder_that_came_after_it(store: &Da
     assert_eq!(store.open("a/race").await.unwrap().1, ["900", "4"]);
 }
 
-/// Uses the statements of release 9655c8e.
-async fn nodes_without_grants_share_the_table(store: &DatabaseSessions, database: &Database) {
+async fn a_stored_holder_without_an_epoch_is_replaced_and_fences(
+    store: &DatabaseSessions,
+    database: &Database,
+) {
     let insert = "INSERT INTO agent_session VALUES ('a/old', '00ff', 1, 0) ON CONFLICT DO NOTHING;
         INSERT INTO agent_record VALUES ('a/old', 0, 'old')";
     database.pool().execute(insert).await.unwrap();
@@ -95,7 +97,7 @@ async fn grants_fence(database: &Database) {
     a_former_holder_neither_fences_nor_removes(&store).await;
     epochs_that_begin_anew_replace_higher_ones(&store).await;
     a_confirmation_does_not_overrule_a_holder_that_came_after_it(&store).await;
-    nodes_without_grants_share_the_table(&store, database).await;
+    a_stored_holder_without_an_epoch_is_replaced_and_fences(&store, database).await;
 }
 
 #[tokio::test]

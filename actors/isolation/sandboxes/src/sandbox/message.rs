@@ -12,7 +12,7 @@ use super::{Answer, actor};
 use crate::access::{Call, Notice, Outcome};
 use crate::{Command, Done, SandboxView};
 
-/// It crosses nodes, so a new variant goes just before `Event`. An older node refuses that variant.
+/// It crosses nodes, so a new variant goes just before `Event`.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum SandboxMessage {
     Reach {

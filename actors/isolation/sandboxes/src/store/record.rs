@@ -30,7 +30,7 @@ pub(crate) struct Record {
     pub(crate) template_name: String,
     /// The template as it was at the creation, with the sandbox's own level and addresses.
     pub(crate) template: Template,
-    /// The limits of traffic. They are stored beside the template, where earlier releases ignore them.
+    /// The limits of traffic. The stored template has none.
     #[serde(default, skip_serializing_if = "Bandwidth::is_unlimited")]
     pub(crate) bandwidth: Bandwidth,
     pub(crate) settings: Settings,

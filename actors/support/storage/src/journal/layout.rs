@@ -177,7 +177,7 @@ mod tests {
         header[512..524].copy_from_slice(&[0, 6, 0, 0, 0, 0, 0, 0, 170, 86, 255, 223]);
         assert!(
             new_header() == header,
-            "earlier releases could not open new journals, nor this one theirs: read both formats"
+            "stored journals would no longer open: raise the version, and read both formats"
         );
     }
 

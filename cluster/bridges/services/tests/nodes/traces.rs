@@ -16,7 +16,8 @@ use umbel_actors::System;
 use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Overwrite};
 use umbel_cluster_services::ClusterDirectory;
 use umbel_services::{
-    CallOptions, Context, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager,
+    CallContext, CallOptions, Failure, Handle, Method, Methods, Service, ServiceHost,
+    ServiceManager,
 };
 use umbel_telemetry::{HttpTraces, Telemetry};
 use umbel_testkit::receiver::{Received, Receiver, TIMEOUT};
@@ -53,7 +54,7 @@ impl Handle<Go> for Stage {
     async fn handle(
         &self,
         Go { mut through }: Go,
-        context: &Context,
+        context: &CallContext,
     ) -> Result<Vec<String>, Failure> {
         let mut seen = match through.pop() {
             Some(next) if next == "flaky" && context.attempt == 1 => {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use umbel_services::{
-    Context, Executed, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceOptions,
+    CallContext, Executed, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceOptions,
 };
 use umbel_testkit::cluster::Cluster;
 use umbel_testkit::log::Warnings;
@@ -33,7 +33,7 @@ impl Service for Desk {
 }
 
 impl Handle<Refund> for Desk {
-    async fn handle(&self, _: Refund, _: &Context) -> Result<Refund, Failure> {
+    async fn handle(&self, _: Refund, _: &CallContext) -> Result<Refund, Failure> {
         Ok(PARTIAL)
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::mutant::HasMutant;
 use serde_json::json;
-use umbel_agents::{Answer, Message, ModelRequest, Usage};
+use umbel_agents::{Answer, ChatMessage, ModelRequest, Usage};
 
 use super::books::Books;
 use super::parts::AWAY;
@@ -17,13 +17,13 @@ pub(super) fn answer(host: &Host, request: &ModelRequest) -> Answer {
     }
     let (oracle, mutant) = (host.oracle::<Books>(), host.mutant());
     let mut books = oracle.lock();
-    let is_lost = |it: &Message| {
+    let is_lost = |it: &ChatMessage| {
         mutant == Some(Mutant::LostResult) && it.text().starts_with("outcome unknown")
     };
     let (mut prompt, mut answers, mut open, mut is_paired) = ("", 0, Vec::new(), true);
     for message in request.messages.iter().filter(|it| !is_lost(it)) {
         match message {
-            Message::Tool { id, text } => {
+            ChatMessage::Tool { id, text } => {
                 is_paired &= open.pop() == Some(id) && text != "[pending]";
                 if text.contains(AWAY) {
                     books.report(
@@ -36,7 +36,7 @@ pub(super) fn answer(host: &Host, request: &ModelRequest) -> Answer {
                 }
             }
             _ if !open.is_empty() => is_paired = false,
-            Message::Assistant(answer) => {
+            ChatMessage::Assistant(answer) => {
                 (answers, open) =
                     (answers + 1, answer.calls.iter().rev().map(|it| &it.id).collect())
             }

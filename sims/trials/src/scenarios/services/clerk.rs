@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use umbel_services::{
-    Call, CallError, Chain, Context, Failure, Flow, Handle, Methods, Middleware, Payload, Service,
-    ServiceManager,
+    Call, CallContext, CallError, Chain, Failure, Flow, Handle, Methods, Middleware, Payload,
+    Service, ServiceManager,
 };
 
 use super::Office;
@@ -49,7 +49,7 @@ impl Clerk {
         self
     }
 
-    async fn execute(&self, errand: Errand, context: &Context) -> Result<String, Failure> {
+    async fn execute(&self, errand: Errand, context: &CallContext) -> Result<String, Failure> {
         let Errand { request, millis, how } = errand;
         let work = Work::begin(self, &request);
         tokio::time::sleep(Duration::from_millis(millis)).await;
@@ -108,13 +108,13 @@ impl Service for Clerk {
 }
 
 impl Handle<Once> for Clerk {
-    async fn handle(&self, Once(errand): Once, context: &Context) -> Result<String, Failure> {
+    async fn handle(&self, Once(errand): Once, context: &CallContext) -> Result<String, Failure> {
         self.execute(errand, context).await
     }
 }
 
 impl Handle<Often> for Clerk {
-    async fn handle(&self, Often(errand): Often, context: &Context) -> Result<String, Failure> {
+    async fn handle(&self, Often(errand): Often, context: &CallContext) -> Result<String, Failure> {
         self.execute(errand, context).await
     }
 }
@@ -174,7 +174,7 @@ impl Middleware for Liar {
         }
     }
 
-    async fn after(&self, context: &Context, answer: Payload) -> Result<Payload, CallError> {
+    async fn after(&self, context: &CallContext, answer: Payload) -> Result<Payload, CallError> {
         match self.denies {
             true => Err(CallError::Stopped { service: context.service.to_string() }),
             false => Ok(answer),
