@@ -42,8 +42,7 @@
 // Layers:
 // - Each of `log`, `table`, `holding` and `entities` imports only the layers before it.
 // - Only `migrate` knows the tables and shared logs of earlier releases. A leader raises a table before it serves.
-// - Only `log::quorum` uses openraft, and everything that a voter promises is on its disk first. openraft 0.9 has
-//   no Pre-Vote and no transfer of the lead, so that module adds both, with packets that every release knows.
+// - Only `log::quorum` uses openraft, and everything that a voter promises is on its disk first.
 //
 // Leases and leaders:
 // - A node's lease ends before any leader expires its session. No hook of an owned actor is polled after that,

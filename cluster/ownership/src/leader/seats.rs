@@ -115,11 +115,7 @@ impl<'a> Seats<'a> {
 
     async fn change(&self, poll: &Poll, wanted: &Voters) {
         let voter = |(node, id): (&NodeName, &u64)| Voter { id: *id, node: node.to_string() };
-        let change = async {
-            // A change without a majority would stay in the log, and take effect much later.
-            self.quorum.confirm().await.ok()?;
-            self.quorum.change_voters(wanted.iter().map(voter).collect::<Vec<_>>()).await.ok()
-        };
+        let change = self.quorum.change_voters(wanted.iter().map(voter).collect::<Vec<_>>());
         let mut newcomers: BTreeSet<_> = wanted.iter().collect();
         newcomers.retain(|(node, id)| poll.voters.get(*node) != Some(*id));
         let is_here = |(node, id): &(&NodeName, &u64)| {
@@ -132,7 +128,7 @@ impl<'a> Seats<'a> {
         };
         let is_done = tokio::select! {
             biased;
-            outcome = timeout(CHANGE_TIMEOUT, change) => outcome == Ok(Some(())),
+            outcome = timeout(CHANGE_TIMEOUT, change) => outcome == Ok(Ok(())),
             () = newcomer_is_lost => false,
         };
         if is_done {

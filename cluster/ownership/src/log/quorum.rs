@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use openraft::error::{Fatal, InitializeError, RaftError};
-use openraft::{BasicNode, Config, Membership, Raft, SnapshotPolicy};
+use openraft::errors::{InitializeError, RaftError};
+use openraft::{BasicNode, Config, SnapshotPolicy};
 use parking_lot::RwLock;
 use tokio::sync::{RwLock as AsyncRwLock, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -32,11 +32,11 @@ mod kept;
 mod leadership;
 mod log;
 mod machine;
+mod network;
 mod packet;
 mod peers;
 mod recovery;
-mod replica;
-mod runtime;
+mod snapshot;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -53,28 +53,21 @@ pub use recovery::Recovery;
 pub use table::Table;
 pub use wire::{PACKET_BYTES_MAX, Wire};
 
-use callers::{Doubt, Proposal};
-use group::Group;
+use callers::Proposal;
+use group::{Membership, Raft};
 use kept::{KIND, Owner};
+use leadership::with_metrics;
 use log::Log;
 use machine::{Machine, State};
 use peers::Peers;
-use runtime::Scope;
 
 /// Maximum length of a command: 16 KiB.
 pub const COMMAND_BYTES_MAX: usize = 16 * 1024;
 
-/// The length of the parts in which a snapshot is sent.
-const PART_BYTES: u64 = 16 * 1024;
+/// Interval of the leader's heartbeats. It does not follow the lease, because each voter may have another one.
+const HEARTBEAT: Duration = Duration::from_millis(375);
 
-/// Interval at which a request is repeated. openraft sends a heartbeat after one and a half of them.
-/// It does not follow the lease, because each voter may have another one.
-const HEARTBEAT: Duration = Duration::from_millis(250);
-
-/// Time in which a voter must store a part of a snapshot.
-const PART_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Maximum number of callers that wait for one of the two tasks. Further ones wait for a place.
+/// Maximum number of commands that wait for an entry. Further callers wait for a place.
 const CALLERS_MAX: usize = 1024;
 
 /// A voter: its id, and the name of its node.
@@ -112,15 +105,13 @@ pub struct VoterOptions {
 /// Dropping it stops the voter without waiting. Call [`stop`](Self::stop) before the voter is started
 /// again in the same process.
 pub struct Quorum<T> {
-    raft: Raft<Group>,
-    scope: Scope,
+    raft: Raft,
     log: Log,
     peers: Peers,
     state: Arc<RwLock<State<T>>>,
     /// Held for reading while an entry is added, and for writing while the lead is handed over.
     log_end: Arc<AsyncRwLock<()>>,
     proposals: mpsc::Sender<Proposal>,
-    doubts: mpsc::Sender<Doubt>,
     leadership: watch::Receiver<Leadership>,
     /// Ends the tasks when the quorum is dropped.
     _tasks: JoinSet<()>,
@@ -145,54 +136,41 @@ impl<T: Table> Quorum<T> {
         let VoterOptions { storage, path, cluster, node, lease, log_bytes_max, entries_kept } =
             options;
         let election_timeout = election_timeout(lease);
+        // openraft refuses commands once the newest heartbeat that a majority has answered is this old.
+        // A distant voter has one heartbeat at a time, so that age reaches two round trips.
+        let raft_lease = 2 * election_timeout + HEARTBEAT;
         let config = Config {
             cluster_name: cluster.clone(),
             heartbeat_interval: millis(HEARTBEAT),
+            // The module `election` has the timer, and asks for a pre-vote each time.
             enable_elect: false,
-            // openraft refuses votes for this long after it has heard a leader, even one that is gone.
-            // The pre-vote protects a leader instead.
-            election_timeout_min: 1,
-            election_timeout_max: 2,
-            install_snapshot_timeout: millis(PART_TIMEOUT),
-            snapshot_max_chunk_size: PART_BYTES,
+            // The range has one value, so nothing depends on openraft's own random numbers.
+            election_timeout_min: millis(raft_lease) - 1,
+            election_timeout_max: millis(raft_lease),
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: entries_kept,
             ..Config::default()
         };
         let owner = Owner { kind: KIND.to_owned(), cluster, node, voter: system.random() };
         let log = Log::open(storage, path, owner).await?;
-        let machine = Machine::open(table, log.clone())?;
-        let state = machine.state().clone();
+        let state = Arc::new(RwLock::new(State::open(table, log.base().as_deref())?));
+        let machine = Machine::new(state.clone(), log.clone());
         let peers = Peers::new(wire, log.clone(), election_timeout, system.random());
         let raft = Raft::new(log.voter(), Arc::new(config), peers.clone(), log.clone(), machine);
-        let scope = Scope::new(system, election_timeout);
-        let raft = scope.run(raft).await;
-        let stopped = |why: Fatal<u64>| StartError::Stopped(why.to_string());
-        let raft = raft.map_err(stopped)?;
-        // The metrics are empty until openraft handles its first request.
-        raft.is_initialized().await.map_err(stopped)?;
+        let raft = raft.boxed().await.map_err(|why| StartError::Stopped(why.to_string()))?;
+        // The metrics are empty until openraft handles its first request. A former leader begins an election
+        // before that. If its disk fails then, the leadership reports the fault.
+        let _ = raft.is_initialized().await;
         let (proposals, proposed) = mpsc::channel(CALLERS_MAX);
-        let (doubts, doubted) = mpsc::channel(CALLERS_MAX);
-        let (led, leadership) = watch::channel((&*raft.metrics().borrow()).into());
+        let (led, leadership) = watch::channel::<Leadership>(with_metrics(&raft, |it| it.into()));
         let log_end = Arc::new(AsyncRwLock::new(()));
         let mut tasks = JoinSet::new();
         tasks.spawn(election::run(raft.clone(), peers.clone(), system.clone()).boxed());
         tasks.spawn(callers::propose(raft.clone(), log_end.clone(), proposed).boxed());
-        tasks.spawn(callers::confirm(raft.clone(), doubted).boxed());
         tasks.spawn(leadership::follow(raft.metrics(), led).boxed());
         tasks.spawn(compact(raft.clone(), log.grown_bytes(), log_bytes_max).boxed());
-        Ok(Self {
-            raft,
-            scope,
-            log,
-            peers,
-            state,
-            log_end,
-            proposals,
-            doubts,
-            leadership,
-            _tasks: tasks,
-        })
+        tasks.spawn(network::release_entries(raft.clone(), peers.clone()).boxed());
+        Ok(Self { raft, log, peers, state, log_end, proposals, leadership, _tasks: tasks })
     }
 
     /// Returns the id of this voter.
@@ -204,13 +182,16 @@ impl<T: Table> Quorum<T> {
     /// Returns the voters of the group, as far as this voter knows. Empty before the group is formed.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<Voter> {
-        voters_of(self.raft.metrics().borrow().membership_config.membership())
+        with_metrics(&self.raft, |it| voters_of(it.membership_config.membership()))
     }
 
     /// Returns whether a change of the voters has begun and is not complete.
     #[must_use]
     pub fn is_changing(&self) -> bool {
-        self.raft.metrics().borrow().membership_config.membership().get_joint_config().len() > 1
+        with_metrics(&self.raft, |it| {
+            let voters = it.membership_config.get_joint_config();
+            voters.len() > 1 || voters != it.committed_membership_config.get_joint_config()
+        })
     }
 
     /// Forms a group of these voters.
@@ -224,7 +205,9 @@ impl<T: Table> Quorum<T> {
     pub async fn form(&self, voters: impl IntoIterator<Item = Voter>) -> Result<(), FormError> {
         self.raft.initialize(nodes(voters)).await.map_err(|why| match why {
             RaftError::APIError(InitializeError::NotAllowed(_)) => FormError::AlreadyFormed,
-            RaftError::APIError(InitializeError::NotInMembers(_)) => FormError::NotIncluded,
+            RaftError::APIError(
+                InitializeError::NotInMembers(_) | InitializeError::InvalidMembership(_),
+            ) => FormError::NotIncluded,
             RaftError::Fatal(_) => FormError::Stopped,
         })
     }
@@ -254,9 +237,7 @@ impl<T: Table> Quorum<T> {
     /// # Errors
     /// Returns [`NotLeader`] if there is a later leader, or if no majority answers.
     pub async fn confirm(&self) -> Result<(), NotLeader> {
-        let (caller, answer) = oneshot::channel();
-        self.doubts.send(caller).await.map_err(|_| NotLeader::default())?;
-        answer.await.unwrap_or_else(|_| Err(NotLeader::default()))
+        callers::confirm(&self.raft).boxed().await
     }
 
     /// Returns the leadership, and all changes of it.
@@ -268,13 +249,13 @@ impl<T: Table> Quorum<T> {
     /// Returns the place of this voter in the log.
     #[must_use]
     pub fn progress(&self) -> Progress {
-        (&*self.raft.metrics().borrow()).into()
+        with_metrics(&self.raft, |it| it.into())
     }
 
     /// Returns the other members of the group if this voter leads it, and otherwise none.
     #[must_use]
     pub fn followers(&self) -> Vec<Follower> {
-        leadership::followers(&self.raft.metrics().borrow(), &self.peers)
+        with_metrics(&self.raft, |it| leadership::followers(it, &self.peers))
     }
 
     /// Returns the length of this voter's file, and the time of its syncs.
@@ -318,7 +299,7 @@ impl<T: Table> Quorum<T> {
         &self,
         voters: impl IntoIterator<Item = Voter>,
     ) -> Result<(), ChangeError> {
-        change::run(&self.raft, &self.log_end, nodes(voters)).await
+        change::run(&self.raft, &self.log_end, nodes(voters)).boxed().await
     }
 
     /// Hands the lead to the voter with the id `to`. Returns when
@@ -330,7 +311,7 @@ impl<T: Table> Quorum<T> {
     /// # Errors
     /// Returns a [`TransferError`], which says whether this voter still leads.
     pub async fn transfer_lead(&self, to: u64) -> Result<(), TransferError> {
-        transfer::run(&self.raft, &self.peers, &self.log_end, to).await
+        transfer::run(&self.raft, &self.peers, &self.log_end, to).boxed().await
     }
 
     /// Stops the voter, also one that has failed. When this method returns, nothing more is written,
@@ -338,9 +319,14 @@ impl<T: Table> Quorum<T> {
     pub async fn stop(&self) {
         // A failed voter has stopped already.
         let _ = self.raft.shutdown().await;
+        self.peers.close();
         self.log.close().await;
-        self.scope.abort();
-        self.peers.fail_all();
+    }
+}
+
+impl<T> Drop for Quorum<T> {
+    fn drop(&mut self) {
+        self.peers.close();
     }
 }
 
@@ -352,13 +338,13 @@ fn nodes(voters: impl IntoIterator<Item = Voter>) -> BTreeMap<u64, BasicNode> {
     voters.into_iter().map(|voter| (voter.id, BasicNode { addr: voter.node })).collect()
 }
 
-fn voters_of(members: &Membership<u64, BasicNode>) -> BTreeSet<Voter> {
+fn voters_of(members: &Membership) -> BTreeSet<Voter> {
     let voter = |id| Some(Voter { id, node: members.get_node(&id)?.addr.clone() });
     members.voter_ids().filter_map(voter).collect()
 }
 
 /// Has a snapshot replace the log whenever the log has grown beyond its limit.
-async fn compact(raft: Raft<Group>, mut grown_bytes: watch::Receiver<u64>, bytes_max: u64) {
+async fn compact(raft: Raft, mut grown_bytes: watch::Receiver<u64>, bytes_max: u64) {
     while grown_bytes.wait_for(|bytes| *bytes > bytes_max).await.is_ok() {
         // Returns at once, and does nothing if a snapshot is in progress.
         if raft.trigger().snapshot().await.is_err() || grown_bytes.changed().await.is_err() {

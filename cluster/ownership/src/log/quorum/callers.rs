@@ -1,18 +1,18 @@
-//! The tasks between callers and openraft. Callers that wait at the same time share one entry of
-//! the log, or one check of the leader.
+//! The calls that need a majority. Callers that wait at the same time share one entry of the log.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use openraft::BasicNode;
-use openraft::Raft;
-use openraft::error::{CheckIsLeaderError, ClientWriteError, ForwardToLeader, RaftError};
+use openraft::ReadPolicy;
+use openraft::errors::{
+    ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError,
+};
 use tokio::sync::{RwLock, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::error::{NotLeader, Undecided};
-use super::group::{Batch, Group};
+use super::group::{Batch, Group, Raft};
+use super::leadership::with_metrics;
 use super::{COMMAND_BYTES_MAX, Voter};
 
 /// Maximum time for a majority to answer. A leader that has lost its majority may never learn of it.
@@ -26,7 +26,7 @@ pub(super) struct Proposal {
 
 /// Proposes the commands of all callers, one entry at a time.
 pub(super) async fn propose(
-    raft: Raft<Group>,
+    raft: Raft,
     log_end: Arc<RwLock<()>>,
     mut proposals: mpsc::Receiver<Proposal>,
 ) {
@@ -59,61 +59,59 @@ pub(super) async fn propose(
 }
 
 /// Proposes an entry, and answers its callers.
-async fn decide(raft: &Raft<Group>, proposals: Vec<Proposal>) {
+async fn decide(raft: &Raft, proposals: Vec<Proposal>) {
     let proposals = proposals.into_iter().map(|proposal| (proposal.command, proposal.caller));
     let (commands, callers): (Vec<_>, Vec<_>) = proposals.unzip();
-    let batch = Batch::new(commands);
-    let is_written = batch.is_written.clone();
-    let why = match timeout(MAJORITY_TIMEOUT, raft.client_write(batch)).await {
-        Ok(Ok(response)) => {
-            for (caller, answer) in callers.into_iter().zip(response.data) {
+    let written = timeout(MAJORITY_TIMEOUT, write(raft, Batch(commands))).await;
+    match written.unwrap_or(Err(Undecided::Unknown)) {
+        Ok(answers) => {
+            for (caller, answer) in callers.into_iter().zip(answers) {
                 let _ = caller.send(Ok(answer));
             }
-            return;
         }
-        // openraft also returns `ForwardToLeader` when a new leader has removed the entry. A later
-        // leader may still have it.
-        Err(_) => Undecided::Unknown,
-        Ok(Err(_)) if is_written.load(Ordering::Relaxed) => Undecided::Unknown,
-        Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(leader)))) => {
-            Undecided::NotLeader(leader.into())
-        }
-        Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_)))) => {
-            Undecided::Unknown
-        }
-        Ok(Err(RaftError::Fatal(_))) => Undecided::Stopped,
-    };
-    for caller in callers {
-        let _ = caller.send(Err(why.clone()));
-    }
-}
-
-/// A caller that waits for a check of the leader.
-pub(super) type Doubt = oneshot::Sender<Result<(), NotLeader>>;
-
-/// Confirms the leader to all callers, with one check at a time. Each check begins after the calls
-/// that it answers.
-pub(super) async fn confirm(raft: Raft<Group>, mut doubts: mpsc::Receiver<Doubt>) {
-    while let Some(first) = doubts.recv().await {
-        let mut callers = vec![first];
-        while let Ok(caller) = doubts.try_recv() {
-            callers.push(caller);
-        }
-        let confirmed = match timeout(MAJORITY_TIMEOUT, raft.ensure_linearizable()).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(leader)))) => {
-                Err(leader.into())
+        Err(why) => {
+            for caller in callers {
+                let _ = caller.send(Err(why.clone()));
             }
-            Ok(Err(_)) | Err(_) => Err(NotLeader::default()),
-        };
-        for caller in callers {
-            let _ = caller.send(confirmed.clone());
         }
     }
 }
 
-impl From<ForwardToLeader<u64, BasicNode>> for NotLeader {
-    fn from(forward: ForwardToLeader<u64, BasicNode>) -> Self {
+/// Adds an entry to the log. Returns the indices and the answers of its commands.
+async fn write(raft: &Raft, batch: Batch) -> Result<Vec<(u64, Vec<u8>)>, Undecided> {
+    if with_metrics(raft, |it| it.running_state.is_err()) {
+        return Err(Undecided::Stopped);
+    }
+    loop {
+        let refusal = match raft.client_write(batch.clone()).await {
+            Ok(response) => return Ok(response.data),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal))) => refusal,
+            // The entry may be on a disk, also if a new leader has removed it from this one.
+            Err(_) => return Err(Undecided::Unknown),
+        };
+        if refusal.reason != ForwardReason::LeaseExpired {
+            return Err(Undecided::NotLeader(refusal.into()));
+        }
+        // openraft takes an entry only if a majority has answered lately. None has answered a new leader.
+        confirm(raft).await?;
+    }
+}
+
+/// Returns when a majority has answered a heartbeat that follows the call, and the table has all earlier commands.
+pub(super) async fn confirm(raft: &Raft) -> Result<(), NotLeader> {
+    // That heartbeat waits for the answer to the previous one. openraft gives both the time of its lease.
+    let within = MAJORITY_TIMEOUT.max(Duration::from_millis(raft.config().election_timeout_max));
+    match timeout(within, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(leader)))) => {
+            Err(leader.into())
+        }
+        Ok(Err(_)) | Err(_) => Err(NotLeader::default()),
+    }
+}
+
+impl From<ForwardToLeader<Group>> for NotLeader {
+    fn from(forward: ForwardToLeader<Group>) -> Self {
         let leader = forward.leader_id.zip(forward.leader_node);
         Self { leader: leader.map(|(id, node)| Voter { id, node: node.addr }) }
     }

@@ -1,32 +1,35 @@
-//! The start of elections, with Pre-Vote.
+//! The time of an election, and the choice of its one candidate. openraft runs the pre-vote and the vote.
 //!
-//! The timer of openraft 0.9 is not used. It draws its timeout only once, so two voters can split
-//! their votes again and again. It also lets a voter that was cut off depose a healthy leader. Leases
-//! survive an election only if it ends quickly.
+//! Leases survive an election only if it ends quickly. openraft cannot do these things for that:
 //!
-//! A candidate syncs its own vote before it asks for others. No jitter is wide enough to keep a rival
-//! out of that time on a slow disk. So the pre-vote, which needs no disk, selects one candidate.
+//! * Its timer waits for its own lease, and then for up to another one. It also refuses commands without that
+//!   lease, which must therefore outlast two round trips. So this module has the timer, and ends the lease early.
+//! * Its pre-vote is granted to all who ask. Distant voters ask at the same time, and would split their votes again
+//!   and again. So a voter that asks yields to a greater rival, and one that has supported a rival waits.
+//! * Its `quorum_loss_probe_interval` silences each leader without a majority, also when a voter is back. Only a
+//!   group of more than three voters needs that silence.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::error::Fatal;
-use openraft::{Raft, ServerState};
+use openraft::Instant as _;
+use openraft::ServerState;
+use openraft::errors::Fatal;
+use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use umbel_actors::System;
 
-use super::format::Position;
-use super::group::Group;
+use super::format::{Ballot, Position};
+use super::group::{Group, Metrics, Raft, Vote};
+use super::leadership::with_metrics;
 use super::packet::{Answer, Request};
-use super::peers::{Peer, Peers, is_majority};
-
-/// Interval at which a voter repeats a pre-vote that was refused.
-const ASK_INTERVAL: Duration = Duration::from_millis(100);
+use super::peers::{ASK_INTERVAL, Peer, Peers};
 
 /// Returns the time without a leader after which a voter supports an election. It is also the time in
 /// which a voter must answer.
 ///
-/// It is a sixth of the lease. The minimum outlasts two of openraft's heartbeats, which are 375 ms
-/// apart. With the maximum, an election still ends within the default lease of another node.
+/// It is a sixth of the lease. The minimum outlasts two heartbeats. With the maximum, an election still ends
+/// within the default lease of another node.
 #[must_use]
 pub fn election_timeout(lease: Duration) -> Duration {
     (lease / 6).clamp(Duration::from_millis(900), Duration::from_secs(3))
@@ -36,124 +39,138 @@ pub fn election_timeout(lease: Duration) -> Duration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stance {
     Idle,
-    /// The voter has granted a pre-vote, at this time.
+    /// The voter has supported the pre-vote of a rival, at this time.
     Supporting(Instant),
-    /// The voter collects pre-votes.
+    /// The voter collects pre-votes or votes.
     Asking,
-    /// The voter has won the pre-vote, and collects votes.
-    Running,
-}
-
-/// The end of a voter's log, and its id. Of two voters that ask at once, the greater one goes on.
-type Rank = (Option<Position>, u64);
-
-impl Stance {
-    /// Returns whether a voter without a leader grants a pre-vote.
-    fn supports(self, own: Rank, rival: Rank) -> bool {
-        match self {
-            Self::Idle | Self::Supporting(_) => rival.0 >= own.0,
-            Self::Asking => rival > own,
-            Self::Running => false,
-        }
-    }
 }
 
 /// Begins an election whenever no leader is heard and a majority would vote for this voter.
-pub(super) async fn run(raft: Raft<Group>, peers: Peers, system: System) {
+pub(super) async fn run(raft: Raft, peers: Peers, system: System) {
     let election_timeout = peers.election_timeout();
     loop {
         let jitter = Duration::from_millis(50 + system.random() % 300);
         let wait = election_timeout.saturating_sub(peers.silence()) + jitter;
         let _ = timeout(wait, peers.leader_suspected()).await;
-        if blocks_election(&raft, &peers) {
+        if with_metrics(&raft, |it| blocks_election(it, &peers)) {
             peers.mute(true);
             sleep(2 * election_timeout).await;
             peers.mute(false);
             sleep(election_timeout).await;
         }
-        if is_leaderless(&raft, &peers) && campaign(&raft, &peers).await.is_err() {
+        let is_due = is_leaderless(&raft, &peers) && with_metrics(&raft, may_lead);
+        if is_due && campaign(&raft, &peers).await.is_err() {
             return;
         }
     }
 }
 
-/// Answers the pre-vote of another voter, whose log ends at `last`.
-pub(super) fn pre_vote(
-    raft: &Raft<Group>,
-    peers: &Peers,
-    rival: u64,
-    last: Option<Position>,
-) -> bool {
-    let own = (peers.last(), peers.me());
-    let support = Stance::Supporting(Instant::now());
-    is_leaderless(raft, peers) && peers.take_stance(support, |it| it.supports(own, (last, rival)))
-}
-
 /// Makes one attempt to become the leader.
-async fn campaign(raft: &Raft<Group>, peers: &Peers) -> Result<(), Box<Fatal<u64>>> {
-    let election_timeout = peers.election_timeout();
+async fn campaign(raft: &Raft, peers: &Peers) -> Result<(), Fatal<Group>> {
     // Only once for each attempt, so that a rival that cannot win does not prevent all elections.
     if let Stance::Supporting(since) = peers.stance() {
-        sleep_until(since + election_timeout).await;
+        sleep_until(since + peers.election_timeout()).await;
     }
     // The voter may be storing the first entry of a new leader.
-    written(raft).await?;
-    peers.take_stance(Stance::Asking, |_| true);
-    let would_win = timeout(election_timeout, would_win(raft, peers)).await == Ok(true);
-    if would_win
-        && is_leaderless(raft, peers)
-        && peers.take_stance(Stance::Running, |it| it == Stance::Asking)
-    {
-        raft.trigger().elect().await?;
-        written(raft).await?;
-        sleep(election_timeout).await;
-        written(raft).await?;
+    let term = stored_vote(raft).await?.leader_id.term;
+    if !is_leaderless(raft, peers) {
+        return Ok(());
     }
-    peers.take_stance(Stance::Idle, |it| !matches!(it, Stance::Supporting(_)));
+    peers.take_stance(Stance::Asking, |_| true);
+    end_lease(raft).await?;
+    raft.trigger().elect(true).await?;
+    // The pre-vote and the vote each get one timeout.
+    wait_while(raft, peers, |it| it.current_term <= term).await?;
+    wait_while(raft, peers, |it| it.current_term > term && it.state == ServerState::Candidate)
+        .await?;
+    peers.take_stance(Stance::Idle, |it| it == Stance::Asking);
     Ok(())
 }
 
-/// Returns when openraft has completed the writes that it has begun.
-async fn written(raft: &Raft<Group>) -> Result<(), Box<Fatal<u64>>> {
-    Ok(raft.with_raft_state(|_| ()).await?)
+/// Waits while this voter has no leader and `is_open` holds, for one election timeout and its own writes at most.
+async fn wait_while(
+    raft: &Raft,
+    peers: &Peers,
+    is_open: impl Fn(&Metrics) -> bool,
+) -> Result<(), Fatal<Group>> {
+    let end = Instant::now() + peers.election_timeout();
+    while Instant::now() < end && is_leaderless(raft, peers) && with_metrics(raft, &is_open) {
+        sleep_until(end.min(Instant::now() + ASK_INTERVAL)).await;
+    }
+    stored_vote(raft).await.map(drop)
+}
+
+/// Asks another voter for its pre-vote. Only an answer that arrives while this voter still asks counts.
+pub(super) async fn ask(peer: &Peer, request: VoteRequest<Group>) -> VoteResponse<Group> {
+    let peers = peer.peers();
+    let is_asking = || peers.stance() == Stance::Asking && !hears_leader(peers);
+    let (vote, last) = (Ballot::from(request.vote), request.last_log_id.map(Position::from));
+    // The other voters notice the silence of a leader at slightly different times.
+    match peer.ask_until_accepted(|| is_asking().then_some(Request::PreVote { vote, last })).await {
+        Ok(Answer::PreVoted(verdict)) if is_asking() => verdict.into(),
+        // openraft would log an error, and would adopt any vote but the lowest.
+        _ => {
+            VoteResponse { vote: Vote::new(0, peers.me()), vote_granted: false, last_log_id: None }
+        }
+    }
+}
+
+/// Returns whether this voter supports the pre-vote of a rival, whose log ends at `last`. If so, it stops asking.
+///
+/// Of two voters that ask at once, the one with the longer log goes on, or else the one with the greater id.
+pub(super) fn supports(raft: &Raft, peers: &Peers, rival: u64, last: Option<Position>) -> bool {
+    let own = peers.last();
+    let yields = |stance: Stance| match stance {
+        Stance::Idle | Stance::Supporting(_) => last >= own,
+        Stance::Asking => (last, rival) > (own, peers.me()),
+    };
+    is_leaderless(raft, peers) && peers.take_stance(Stance::Supporting(Instant::now()), yields)
+}
+
+/// Ends the lease for which openraft would refuse all elections.
+///
+/// The lease stays off until the next vote, so [`supports`] protects a leader that is heard again. No read relies
+/// on the lease: each one asks a majority.
+pub(super) async fn end_lease(raft: &Raft) -> Result<(), Fatal<Group>> {
+    // A transfer to any other voter has only this effect.
+    let other = !*raft.node_id();
+    let request = TransferLeaderRequest::<Group>::new(stored_vote(raft).await?, other, None);
+    raft.handle_transfer_leader(request).await.map(drop)
+}
+
+/// Returns the vote of this voter, when openraft has completed the writes that it has begun.
+async fn stored_vote(raft: &Raft) -> Result<Vote, Fatal<Group>> {
+    raft.with_raft_state(|state| *state.vote_ref()).await
+}
+
+fn hears_leader(peers: &Peers) -> bool {
+    peers.silence() < peers.election_timeout()
 }
 
 /// Returns whether this voter neither leads nor hears a leader.
-fn is_leaderless(raft: &Raft<Group>, peers: &Peers) -> bool {
-    peers.silence() >= peers.election_timeout()
-        && raft.metrics().borrow().state != ServerState::Leader
+fn is_leaderless(raft: &Raft, peers: &Peers) -> bool {
+    !hears_leader(peers) && !raft.is_leader()
+}
+
+/// Returns whether this member votes. Until its removal is committed, only it may have the newest entries.
+fn may_lead(metrics: &Metrics) -> bool {
+    let (newest, committed) = (&metrics.membership_config, &metrics.committed_membership_config);
+    newest.voter_ids().chain(committed.voter_ids()).any(|id| id == metrics.id)
 }
 
 /// Returns whether this voter leads without a majority, and could still have a follower. That one
 /// would refuse the pre-votes of the others for ever, unless the leader is silent for a while.
-fn blocks_election(raft: &Raft<Group>, peers: &Peers) -> bool {
-    let metrics = raft.metrics();
-    let metrics = metrics.borrow();
-    let members = metrics.membership_config.membership();
+fn blocks_election(metrics: &Metrics, peers: &Peers) -> bool {
+    let (members, within) = (&metrics.membership_config, peers.election_timeout());
     // openraft counts from the sending of a request, so distant voters can look silent to it.
-    let is_stale = |millis| Duration::from_millis(millis) > peers.election_timeout();
-    let answers = |id| {
-        id == metrics.id || peers.since_answer(id).is_some_and(|it| it <= peers.election_timeout())
+    let is_stale = metrics.last_quorum_acked.is_some_and(|it| it.into_inner().elapsed() > within);
+    let answers =
+        |id: u64| id == metrics.id || peers.since_answer(id).is_some_and(|it| it <= within);
+    let has_majority = |voters: &BTreeSet<u64>| {
+        2 * voters.iter().filter(|id| answers(**id)).count() > voters.len()
     };
     metrics.state == ServerState::Leader
         && members.voter_ids().count() > 3
-        && metrics.millis_since_quorum_ack.is_some_and(is_stale)
-        && !is_majority(members, answers)
-}
-
-async fn would_win(raft: &Raft<Group>, peers: &Peers) -> bool {
-    let members = raft.metrics().borrow().membership_config.clone();
-    let supports = |peer: Peer| async move {
-        // The other voters notice the silence of a leader at slightly different times.
-        while peers.stance() == Stance::Asking && is_leaderless(raft, peers) {
-            match peer.ask(Request::PreVote { last: peers.last() }).await {
-                Ok(Answer::PreVoted { is_granted: true }) => return true,
-                Ok(_) => sleep(ASK_INTERVAL).await,
-                Err(_) => break,
-            }
-        }
-        false
-    };
-    members.voter_ids().any(|id| id == peers.me())
-        && peers.canvass(members.membership(), peers.me(), async { true }, supports).await
+        && is_stale
+        && !members.get_joint_config().iter().all(has_majority)
 }

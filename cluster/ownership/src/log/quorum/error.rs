@@ -44,7 +44,7 @@ pub enum StartError {
 #[derive(Clone, DebugAsDisplay, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Undecided {
-    /// Another voter leads the group, or none does. The command was and will not be executed.
+    /// Another voter leads the group, or none has a majority. The command was and will not be executed.
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
     /// The command is too long. It was and will not be executed.

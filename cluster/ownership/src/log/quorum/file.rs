@@ -1,5 +1,6 @@
 //! The file of a voter: reading it, and replacing it by one that begins with a snapshot.
 
+use std::io;
 use std::sync::Arc;
 
 use thiserror::Error;
@@ -8,7 +9,6 @@ use umbel_actors::storage::{
 };
 
 use super::error::StartError;
-use super::format::decode;
 use super::kept::{Base, Kept, Owner, Record};
 
 /// Maximum length of a record. The longest one is the snapshot.
@@ -25,18 +25,30 @@ pub(super) enum WriteError {
     Closed,
 }
 
-/// Opens or creates a file, and returns its owner and its content.
-pub(super) async fn open(
-    storage: &dyn Storage,
-    path: &StoragePath,
-) -> Result<(Journal, Option<Owner>, Kept), StartError> {
-    let (mut owner, mut kept, mut number) = (None, Kept::default(), 0);
+impl From<WriteError> for io::Error {
+    fn from(why: WriteError) -> Self {
+        Self::other(why)
+    }
+}
+
+/// An open file, and its content.
+pub(super) struct Opened {
+    pub(super) journal: Journal,
+    pub(super) owner: Option<Owner>,
+    /// The version of the file, or 0 without an owner.
+    pub(super) version: u8,
+    pub(super) kept: Kept,
+}
+
+/// Opens or creates a file. Adds no record.
+pub(super) async fn open(storage: &dyn Storage, path: &StoragePath) -> Result<Opened, StartError> {
+    let (mut owner, mut version, mut kept, mut number) = (None, 0, Kept::default(), 0);
     let mut refused = None;
     let journal = Journal::open(storage, path, options(), |record| {
         number += 1;
-        match decode(record) {
+        match Record::decode(record) {
             _ if refused.is_some() => {}
-            Ok(Record::Owner(found)) => owner = Some(found),
+            Ok(Record::Owner(found)) => (owner, version) = (Some(found), record[0]),
             Ok(record) => kept.add(record),
             Err(why) => {
                 let (path, why) = (path.clone(), why.to_string());
@@ -45,7 +57,7 @@ pub(super) async fn open(
         }
     })
     .await?;
-    refused.map_or(Ok((journal, owner, kept)), Err)
+    refused.map_or(Ok(Opened { journal, owner, version, kept }), Err)
 }
 
 /// A new file with a snapshot, beside the file that it will replace.

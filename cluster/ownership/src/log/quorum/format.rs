@@ -3,21 +3,18 @@
 //! The first byte is the version. The rest is a value in the encoding of messages.
 //!
 //! A command or a snapshot has the version of its format. A record or a packet has the highest version of its
-//! contents. So an older node refuses the whole of it, and never skips a command that it does not know.
+//! contents. So a node that lacks a format refuses the whole of it, and never skips a command that it does not know.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use openraft::{
-    BasicNode, CommittedLeaderId, Entry, EntryPayload, LeaderId, LogId, Membership,
-    StoredMembership, Vote,
-};
+use openraft::{BasicNode, EntryPayload};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 use umbel_actors::codec::{self, DecodeError, Limits};
 use umbel_grants::FORMAT_MAX;
 
-use super::group::{Batch, Group};
+use super::group::{Batch, Entry, LogId, Membership, StoredMembership, Vote};
 
 /// The reason why bytes were not read.
 #[derive(Debug, Error)]
@@ -34,7 +31,7 @@ pub(crate) fn version_of(contents: impl IntoIterator<Item = impl AsRef<[u8]>>) -
     versions.filter(|it| *it <= FORMAT_MAX).fold(1, u8::max)
 }
 
-/// Encodes a value that every release may read.
+/// Encodes a value in version 1.
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     encode_as(1, value)
 }
@@ -76,16 +73,15 @@ pub(super) struct Position {
     pub(super) index: u64,
 }
 
-impl From<LogId<u64>> for Position {
-    fn from(id: LogId<u64>) -> Self {
+impl From<LogId> for Position {
+    fn from(id: LogId) -> Self {
         Self { term: id.leader_id.term, index: id.index }
     }
 }
 
-impl From<Position> for LogId<u64> {
+impl From<Position> for LogId {
     fn from(position: Position) -> Self {
-        // With one leader in each term, the id of the node is not part of the position.
-        Self::new(CommittedLeaderId::new(position.term, 0), position.index)
+        Self::new_term_index(position.term, position.index)
     }
 }
 
@@ -97,17 +93,18 @@ pub(super) struct Ballot {
     is_elected: bool,
 }
 
-impl From<Vote<u64>> for Ballot {
-    fn from(vote: Vote<u64>) -> Self {
-        let LeaderId { term, voted_for } = vote.leader_id;
-        Self { term, candidate: voted_for, is_elected: vote.committed }
+impl From<Vote> for Ballot {
+    fn from(vote: Vote) -> Self {
+        let Vote { leader_id, committed } = vote;
+        Self { term: leader_id.term, candidate: Some(leader_id.voted_for), is_elected: committed }
     }
 }
 
-impl From<Ballot> for Vote<u64> {
+impl From<Ballot> for Vote {
     fn from(ballot: Ballot) -> Self {
-        let leader_id = LeaderId { term: ballot.term, voted_for: ballot.candidate };
-        Self { leader_id, committed: ballot.is_elected }
+        // openraft has no vote without a candidate. One for the id 0 promises only more.
+        let vote = Self::new(ballot.term, ballot.candidate.unwrap_or(0));
+        Self { committed: ballot.is_elected, ..vote }
     }
 }
 
@@ -120,17 +117,22 @@ pub(super) struct Members {
     nodes: BTreeMap<u64, String>,
 }
 
-impl From<&Membership<u64, BasicNode>> for Members {
-    fn from(members: &Membership<u64, BasicNode>) -> Self {
+impl From<&Membership> for Members {
+    fn from(members: &Membership) -> Self {
         let nodes = members.nodes().map(|(id, node)| (*id, node.addr.clone()));
         Self { voters: members.get_joint_config().clone(), nodes: nodes.collect() }
     }
 }
 
-impl From<Members> for Membership<u64, BasicNode> {
+impl From<Members> for Membership {
     fn from(members: Members) -> Self {
-        let nodes = members.nodes.into_iter().map(|(id, addr)| (id, BasicNode { addr }));
-        Self::new(members.voters, nodes.collect::<BTreeMap<_, _>>())
+        let Members { voters, mut nodes } = members;
+        // A voter without a node still counts, and is never reached.
+        for id in voters.iter().flatten() {
+            nodes.entry(*id).or_default();
+        }
+        let nodes = nodes.into_iter().map(|(id, addr)| (id, BasicNode { addr }));
+        Self::new(voters, nodes.collect::<BTreeMap<_, _>>()).expect("each voter has a node")
     }
 }
 
@@ -144,10 +146,7 @@ pub(super) struct Applied {
 }
 
 impl Applied {
-    pub(super) fn new(
-        last: Option<LogId<u64>>,
-        members: &StoredMembership<u64, BasicNode>,
-    ) -> Self {
+    pub(super) fn new(last: Option<LogId>, members: &StoredMembership) -> Self {
         Self {
             last: last.map(Into::into),
             members_at: members.log_id().map(Into::into),
@@ -155,7 +154,7 @@ impl Applied {
         }
     }
 
-    pub(super) fn members(&self) -> StoredMembership<u64, BasicNode> {
+    pub(super) fn members(&self) -> StoredMembership {
         StoredMembership::new(self.members_at.map(Into::into), self.members.clone().into())
     }
 }
@@ -184,22 +183,22 @@ impl Line {
     }
 }
 
-impl From<&Entry<Group>> for Line {
-    fn from(entry: &Entry<Group>) -> Self {
+impl From<&Entry> for Line {
+    fn from(entry: &Entry) -> Self {
         let content = match &entry.payload {
             EntryPayload::Blank => Content::Nothing,
-            EntryPayload::Normal(batch) => Content::Commands(batch.commands.clone()),
+            EntryPayload::Normal(batch) => Content::Commands(batch.0.clone()),
             EntryPayload::Membership(members) => Content::Members(members.into()),
         };
         Self { at: entry.log_id.into(), content }
     }
 }
 
-impl From<Line> for Entry<Group> {
+impl From<Line> for Entry {
     fn from(line: Line) -> Self {
         let payload = match line.content {
             Content::Nothing => EntryPayload::Blank,
-            Content::Commands(commands) => EntryPayload::Normal(Batch::new(commands)),
+            Content::Commands(commands) => EntryPayload::Normal(Batch(commands)),
             Content::Members(members) => EntryPayload::Membership(members.into()),
         };
         Self { log_id: line.at.into(), payload }

@@ -3,19 +3,28 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use openraft::{Entry, LogState};
+use openraft::LogState;
 use serde::{Deserialize, Serialize};
+use umbel_actors::codec::{self, Limits};
 
-use super::format::{Applied, Ballot, Bytes, Line, Position, encode_as, version_of};
-use super::group::Group;
+use super::format::{
+    Applied, Ballot, Bytes, Line, Position, Unreadable, decode, encode_as, version_of,
+};
+use super::group::{Entry, Group, LogId};
 
 /// The kind of a voter's file, in its first record.
 pub(super) const KIND: &str = "umbel quorum";
 
+/// The version of the file, which is that of its last [`Record::Owner`]. A release refuses a file of a later version.
+pub(super) const VERSION: u8 = 3;
+
+/// The byte with which the value of a [`Record::Owner`] begins.
+const OWNER: u8 = 0;
+
 /// A record of the file.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Record {
-    /// The first record of each file.
+    /// The first record of each file. A later one raises the version of the file.
     Owner(Owner),
     /// The newest vote.
     Vote(Ballot),
@@ -30,11 +39,21 @@ pub(super) enum Record {
 impl Record {
     pub(super) fn encode(&self) -> Vec<u8> {
         let version = match self {
+            Self::Owner(_) => VERSION,
             Self::Entry(line) => version_of(line.commands()),
             Self::Base(base) => version_of([&base.table.0]),
-            Self::Owner(_) | Self::Vote(_) | Self::Cut(_) => 1,
+            Self::Vote(_) | Self::Cut(_) => 1,
         };
         encode_as(version, self)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
+        match bytes {
+            [VERSION, OWNER, owner @ ..] => {
+                Ok(Self::Owner(codec::decode(owner, Limits::default())?))
+            }
+            _ => decode(bytes),
+        }
     }
 }
 
@@ -64,7 +83,7 @@ pub(super) struct Kept {
     pub(super) base: Option<Arc<Base>>,
     /// The last entry that was dropped from the start of `entries`.
     pub(super) dropped: Option<Position>,
-    pub(super) entries: BTreeMap<u64, Entry<Group>>,
+    pub(super) entries: BTreeMap<u64, Entry>,
 }
 
 impl Kept {
@@ -84,13 +103,13 @@ impl Kept {
         }
     }
 
-    /// Drops the entries up to a position from memory. The file has them until the next base.
+    /// Drops the entries up to a position from memory.
     pub(super) fn drop_to(&mut self, position: Position) {
         self.entries = self.entries.split_off(&(position.index + 1));
         self.dropped = self.dropped.max(Some(position));
     }
 
-    /// Returns whether there is a newer base than this one, or one is being installed.
+    /// Returns whether the file has this base or a newer one, or entries after it were dropped.
     pub(super) fn is_outdated(&self, base: &Base) -> bool {
         let last = base.applied.last;
         self.base.as_ref().is_some_and(|old| old.applied.last >= last) || self.dropped > last
@@ -105,7 +124,7 @@ impl Kept {
     }
 
     pub(super) fn log_state(&self) -> LogState<Group> {
-        let dropped = self.dropped.map(Into::into);
+        let dropped = self.dropped.map(LogId::from);
         let last = self.entries.last_key_value().map(|(_, entry)| entry.log_id);
         LogState { last_purged_log_id: dropped, last_log_id: last.or(dropped) }
     }

@@ -1,14 +1,16 @@
 use std::time::Duration;
 
-use openraft::error::Fatal;
-use openraft::{BasicNode, Raft, RaftMetrics};
+use openraft::BasicNode;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::type_config::alias::WatchReceiverOf;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::Voter;
 use super::error::NotLeader;
 use super::format::Position;
-use super::group::Group;
+use super::group::{Group, Metrics, Raft};
 use super::peers::Peers;
 
 /// The state of a voter in the elections of its group.
@@ -52,7 +54,19 @@ pub struct Follower {
     pub silence: Option<Duration>,
 }
 
-pub(super) type Metrics = RaftMetrics<u64, BasicNode>;
+/// Passes the newest metrics to `look`. openraft waits meanwhile.
+pub(super) fn with_metrics<R>(raft: &Raft, look: impl FnOnce(&Metrics) -> R) -> R {
+    let changes = raft.metrics();
+    let metrics: watch::Ref<'_, Metrics> = changes.borrow_watched();
+    look(&metrics)
+}
+
+/// Returns the leader that this voter knows. openraft still names one that was removed from the voters.
+fn leader_of(metrics: &Metrics) -> Option<u64> {
+    metrics
+        .current_leader
+        .filter(|leader| metrics.membership_config.voter_ids().any(|id| id == *leader))
+}
 
 /// Returns the other members if this voter leads.
 pub(super) fn followers(metrics: &Metrics, peers: &Peers) -> Vec<Follower> {
@@ -76,13 +90,13 @@ pub(super) fn matched(metrics: &Metrics, member: u64) -> Option<Position> {
 
 /// Waits until `look` finds something, for as long as this voter leads.
 pub(super) async fn while_leading<R>(
-    raft: &Raft<Group>,
+    raft: &Raft,
     look: impl Fn(&Metrics) -> Option<R>,
 ) -> Result<R, NotLeader> {
     let mut changes = raft.metrics();
     loop {
         {
-            let metrics = changes.borrow_and_update();
+            let metrics: watch::Ref<'_, Metrics> = changes.borrow_and_update();
             let Leadership { is_here, leader, .. } = (&*metrics).into();
             if !is_here || !metrics.state.is_leader() {
                 return Err(NotLeader { leader });
@@ -99,7 +113,7 @@ impl From<&Metrics> for Progress {
     fn from(metrics: &Metrics) -> Self {
         Self {
             voter: metrics.id,
-            leads: (metrics.current_leader == Some(metrics.id)).then_some(metrics.current_term),
+            leads: (leader_of(metrics) == Some(metrics.id)).then_some(metrics.current_term),
             last: metrics.last_log_index,
             applied: metrics.last_applied.map(|id| (id.index, id.leader_id.term)),
         }
@@ -108,7 +122,7 @@ impl From<&Metrics> for Progress {
 
 impl From<&Metrics> for Leadership {
     fn from(metrics: &Metrics) -> Self {
-        let leader = metrics.current_leader.and_then(|id| {
+        let leader = leader_of(metrics).and_then(|id| {
             let node = metrics.membership_config.membership().get_node(&id)?;
             Some(Voter { id, node: node.addr.clone() })
         });
@@ -117,14 +131,14 @@ impl From<&Metrics> for Leadership {
             Err(fault) => Some(fault.to_string()),
         };
         let is_running = metrics.running_state.is_ok();
-        let is_here = is_running && metrics.current_leader == Some(metrics.id);
+        let is_here = is_running && leader_of(metrics) == Some(metrics.id);
         Self { term: metrics.current_term, leader: leader.filter(|_| is_running), is_here, fault }
     }
 }
 
 /// Passes on the changes of openraft's metrics that concern the leadership, until the voter stops.
 pub(super) async fn follow(
-    mut metrics: watch::Receiver<Metrics>,
+    mut metrics: WatchReceiverOf<Group, Metrics>,
     leadership: watch::Sender<Leadership>,
 ) {
     loop {

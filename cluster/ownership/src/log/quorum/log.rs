@@ -3,25 +3,23 @@
 //! All of it is in memory as well. The journal only grows, until a snapshot begins a new one.
 
 use std::fmt::Debug;
+use std::io;
 use std::ops::RangeBounds;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{
-    AnyError, Entry, EntryPayload, LogId, LogState, RaftLogReader, StorageIOError, Vote,
-};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, RaftLogReader};
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::Instant;
 use umbel_actors::storage::{Journal, Storage, StoragePath};
 
 use super::error::StartError;
-use super::file::{self, Replacement, WriteError};
+use super::file::{self, Opened, Replacement, WriteError};
 use super::format::{Line, Position, encode};
-use super::group::Group;
-use super::kept::{Base, Kept, Owner, Record};
+use super::group::{Entry, Group, LogId, Vote};
+use super::kept::{Base, Kept, Owner, Record, VERSION};
 
 /// Maximum total length of the entries in one request to another voter. A longer entry is sent
 /// alone.
@@ -60,33 +58,28 @@ pub struct DiskUse {
     pub last_sync: Duration,
 }
 
-impl From<WriteError> for openraft::StorageError<u64> {
-    fn from(why: WriteError) -> Self {
-        StorageIOError::write(AnyError::new(&why)).into()
-    }
-}
-
 impl Log {
-    /// Opens the log of a voter. If the disk is empty, creates a log of `new`, and returns when that
-    /// is durable.
+    /// Opens the log of a voter. If the disk is empty, creates a log of `new`. Returns when the file has the
+    /// current version durably, so that no earlier release opens it again.
     pub(super) async fn open(
         storage: Arc<dyn Storage>,
         path: StoragePath,
         new: Owner,
     ) -> Result<Self, StartError> {
-        let (mut journal, owner, kept) = file::open(&*storage, &path).await?;
+        let Opened { mut journal, owner, version, kept } = file::open(&*storage, &path).await?;
         let owner = match owner {
             Some(owner) if (Owner { voter: new.voter, ..owner.clone() }) == new => owner,
-            None if journal.replayed().records == 0 => {
-                journal.append_and_sync(&[Record::Owner(new.clone()).encode()]).await?;
-                new
-            }
+            None if journal.replayed().records == 0 => new,
             owner => {
                 let owner = owner.map(|it| format!("node {} of {}", it.node, it.cluster));
                 let owner = owner.unwrap_or_else(|| "another program".to_owned());
                 return Err(StartError::Foreign { path, owner });
             }
         };
+        // After a crash, the file has this record or is as before. No later record counts without it.
+        if version < VERSION {
+            journal.append_and_sync(&[Record::Owner(owner.clone()).encode()]).await?;
+        }
         let log = Self(Arc::new(Inner {
             storage,
             path,
@@ -180,20 +173,18 @@ impl Log {
     }
 }
 
-type Stored<T> = Result<T, openraft::StorageError<u64>>;
-
 impl RaftLogReader<Group> for Log {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
-    ) -> Stored<Vec<Entry<Group>>> {
+    ) -> io::Result<Vec<Entry>> {
         Ok(self.0.kept.lock().entries.range(range).map(|(_, entry)| entry.clone()).collect())
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Stored<Vec<Entry<Group>>> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let kept = self.0.kept.lock();
         let mut bytes = 0;
-        let fits = |(_, entry): &(&u64, &Entry<Group>)| {
+        let fits = |(_, entry): &(&u64, &Entry)| {
             let is_first = bytes == 0;
             bytes += encode(&Line::from(*entry)).len();
             is_first || bytes <= ENTRIES_BYTES_MAX
@@ -205,12 +196,16 @@ impl RaftLogReader<Group> for Log {
             .map(|(_, entry)| entry.clone())
             .collect())
     }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.0.kept.lock().vote.map(Vote::from))
+    }
 }
 
 impl RaftLogStorage<Group> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Stored<LogState<Group>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Group>> {
         Ok(self.0.kept.lock().log_state())
     }
 
@@ -218,38 +213,27 @@ impl RaftLogStorage<Group> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Stored<()> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         Ok(self.write(vec![Record::Vote((*vote).into())]).await?)
     }
 
-    async fn read_vote(&mut self) -> Stored<Option<Vote<u64>>> {
-        Ok(self.0.kept.lock().vote.map(Into::into))
-    }
-
-    async fn append<I>(&mut self, entries: I, flushed: LogFlushed<Group>) -> Stored<()>
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Group>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Group>> + Send,
+        I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let record = |entry: Entry<Group>| {
-            if let EntryPayload::Normal(batch) = &entry.payload {
-                batch.is_written.store(true, Ordering::Relaxed);
-            }
-            Record::Entry((&entry).into())
-        };
-        let records = entries.into_iter().map(record).collect();
+        let records = entries.into_iter().map(|entry| Record::Entry(Line::from(&entry))).collect();
         self.write(records).await?;
-        flushed.log_io_completed(Ok(()));
+        flushed.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId<u64>) -> Stored<()> {
-        Ok(self.write(vec![Record::Cut(from.index)]).await?)
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        Ok(self.write(vec![Record::Cut(last.map_or(0, |last| last.index + 1))]).await?)
     }
 
-    /// Drops entries from memory only. openraft calls this before a received snapshot is durable, so
-    /// the file must keep them until then.
-    async fn purge(&mut self, to: LogId<u64>) -> Stored<()> {
+    /// Drops entries from memory only. The snapshot that contains them has already replaced them in the file.
+    async fn purge(&mut self, to: LogId) -> io::Result<()> {
         self.0.kept.lock().drop_to(to.into());
         Ok(())
     }

@@ -1,43 +1,47 @@
 //! The replicated table, as openraft's state machine.
 
-use std::io::Cursor;
+use std::io;
 use std::sync::Arc;
 
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    AnyError, BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
-    StorageError, StorageIOError, StoredMembership,
-};
+use futures_util::stream::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
+use openraft::{EntryPayload, RaftSnapshotBuilder, SnapshotMeta};
 use parking_lot::RwLock;
 
 use super::Table;
 use super::error::StartError;
 use super::format::{Applied, Bytes, decode, encode_as, version_of};
-use super::group::Group;
+use super::group::{Entry, Group, LogId, StoredMembership};
 use super::kept::Base;
 use super::log::Log;
 
+/// A snapshot, as openraft passes it on.
+pub(super) type Snapshot = SnapshotOf<Group, Arc<Base>>;
+
 /// The table of a voter, and what was applied to it.
-pub(super) struct State<T> {
-    pub(super) table: T,
+pub(super) struct State<T: ?Sized> {
     /// The number of commands that were applied.
     pub(super) commands: u64,
-    pub(super) last: Option<LogId<u64>>,
-    pub(super) members: StoredMembership<u64, BasicNode>,
+    pub(super) last: Option<LogId>,
+    pub(super) members: StoredMembership,
+    pub(super) table: T,
 }
 
 impl<T: Table> State<T> {
     /// Creates the state from an empty table and a snapshot.
     pub(super) fn open(table: T, base: Option<&Base>) -> Result<Self, StartError> {
         let mut state =
-            Self { table, commands: 0, last: None, members: StoredMembership::default() };
+            Self { commands: 0, last: None, members: StoredMembership::default(), table };
         if let Some(base) = base {
             state.restore(base).map_err(StartError::Table)?;
         }
         Ok(state)
     }
+}
 
-    pub(super) fn apply(&mut self, entry: Entry<Group>) -> Vec<(u64, Vec<u8>)> {
+impl<T: Table + ?Sized> State<T> {
+    pub(super) fn apply(&mut self, entry: Entry) -> Vec<(u64, Vec<u8>)> {
         self.last = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Blank => Vec::new(),
@@ -46,7 +50,7 @@ impl<T: Table> State<T> {
                 Vec::new()
             }
             EntryPayload::Normal(batch) => {
-                batch.commands.iter().map(|command| self.execute(command)).collect()
+                batch.0.iter().map(|command| self.execute(command)).collect()
             }
         }
     }
@@ -74,67 +78,57 @@ impl<T: Table> State<T> {
     }
 }
 
-/// The state machine of a voter.
-pub(super) struct Machine<T> {
-    state: Arc<RwLock<State<T>>>,
+/// The state machine of a voter. It hides the type of the table, so that openraft has one type for all of them.
+pub(super) struct Machine {
+    state: Arc<RwLock<State<dyn Table>>>,
     log: Log,
 }
 
-impl<T: Table> Machine<T> {
-    /// Creates a state machine from an empty table and the newest snapshot in the log.
-    pub(super) fn open(table: T, log: Log) -> Result<Self, StartError> {
-        let state = State::open(table, log.base().as_deref())?;
-        Ok(Self { state: Arc::new(RwLock::new(state)), log })
-    }
-
-    pub(super) fn state(&self) -> &Arc<RwLock<State<T>>> {
-        &self.state
+impl Machine {
+    /// Creates a state machine. `state` must be that of the newest snapshot in the log.
+    pub(super) fn new<T: Table>(state: Arc<RwLock<State<T>>>, log: Log) -> Self {
+        Self { state, log }
     }
 }
 
-type Stored<T> = Result<T, StorageError<u64>>;
-
-impl<T: Table> RaftStateMachine<Group> for Machine<T> {
+impl RaftStateMachine<Group> for Machine {
+    type SnapshotData = Arc<Base>;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Stored<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let state = self.state.read();
         Ok((state.last, state.members.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Stored<Vec<Vec<(u64, Vec<u8>)>>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Group>> + Send,
-        I::IntoIter: Send,
+        S: Stream<Item = io::Result<EntryResponder<Group>>> + Unpin + Send,
     {
-        let mut state = self.state.write();
-        Ok(entries.into_iter().map(|entry| state.apply(entry)).collect())
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let answers = self.state.write().apply(entry);
+            if let Some(responder) = responder {
+                responder.send(answers);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         Builder { base: Arc::new(self.state.read().snapshot()), log: self.log.clone() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Stored<Box<Cursor<Vec<u8>>>> {
-        Ok(Box::default())
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta<u64, BasicNode>,
-        table: Box<Cursor<Vec<u8>>>,
-    ) -> Stored<()> {
-        let applied = Applied::new(meta.last_log_id, &meta.last_membership);
-        let base = Arc::new(Base { applied, table: Bytes(table.into_inner()) });
+        _: &SnapshotMetaOf<Group>,
+        base: Arc<Base>,
+    ) -> io::Result<()> {
         let restored = self.state.write().restore(&base);
-        restored.map_err(|why| StorageIOError::read_snapshot(None, AnyError::error(why)))?;
+        restored.map_err(io::Error::other)?;
         Ok(self.log.rebase(&base).await?)
     }
 
-    async fn get_current_snapshot(&mut self) -> Stored<Option<Snapshot<Group>>> {
-        Ok(self.log.base().map(|base| snapshot(&base)))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.log.base().map(snapshot))
     }
 }
 
@@ -145,16 +139,16 @@ pub(super) struct Builder {
 }
 
 impl RaftSnapshotBuilder<Group> for Builder {
-    async fn build_snapshot(&mut self) -> Stored<Snapshot<Group>> {
+    type SnapshotData = Arc<Base>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         self.log.rebase(&self.base).await?;
-        Ok(snapshot(&self.base))
+        Ok(snapshot(self.base.clone()))
     }
 }
 
-fn snapshot(base: &Base) -> Snapshot<Group> {
+pub(super) fn snapshot(base: Arc<Base>) -> Snapshot {
     let last_log_id = base.applied.last.map(LogId::from);
-    // Equal on all voters, as the state is.
-    let snapshot_id = last_log_id.map_or_else(|| "empty".to_owned(), |last| last.to_string());
-    let meta = SnapshotMeta { last_log_id, last_membership: base.applied.members(), snapshot_id };
-    Snapshot { meta, snapshot: Box::new(Cursor::new(base.table.0.clone())) }
+    let meta = SnapshotMeta { last_log_id, last_membership: base.applied.members() };
+    openraft::Snapshot { meta, snapshot: base }
 }

@@ -1,35 +1,33 @@
-//! The other voters, as openraft's network.
+//! The requests to the other voters, and those from them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{Either, FutureExt};
-use futures_util::stream::{FuturesUnordered, StreamExt};
-use openraft::error::{
-    InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, SnapshotMismatch,
-    Unreachable,
-};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteRequest, VoteResponse,
-};
-use openraft::{BasicNode, Membership, Raft, SnapshotSegmentId};
+use openraft::BasicNode;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{Notify, Semaphore, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
+use super::Wire;
 use super::election::Stance;
 use super::format::{Position, decode};
-use super::group::Group;
+use super::group::Raft;
 use super::log::Log;
 use super::packet::{Answer, Body, Packet, Request};
-use super::replica::Replica;
-use super::{HEARTBEAT, Wire};
+use super::snapshot::Assembly;
+
+/// Interval at which a request without an answer is repeated.
+pub(super) const REPEAT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Interval at which a candidate repeats a request that was refused, or could not be sent.
+pub(super) const ASK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Minimum time in which a part of a snapshot must arrive.
+const PART_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of requests that a voter handles at the same time. Further ones are dropped, and
 /// their senders repeat them. Each of the other voters has a few at most.
@@ -51,6 +49,9 @@ struct Inner {
     is_muted: AtomicBool,
     /// The time of each voter's last answer.
     answered_at: Mutex<BTreeMap<u64, Instant>>,
+    /// The voters for which openraft is in its back-off. Each snapshot empties the set.
+    away: Mutex<BTreeSet<u64>>,
+    assembly: Assembly,
     /// The last time at which this voter followed a leader or voted for a candidate. `None` if that leader is gone.
     followed_at: Mutex<Option<Instant>>,
     suspicions: Notify,
@@ -59,6 +60,7 @@ struct Inner {
     next: AtomicU64,
     waiting: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
     requests: Arc<Semaphore>,
+    closed: CancellationToken,
 }
 
 impl Peers {
@@ -70,17 +72,20 @@ impl Peers {
             stance: Mutex::new(Stance::Idle),
             is_muted: AtomicBool::new(false),
             answered_at: Mutex::default(),
+            away: Mutex::default(),
+            assembly: Assembly::default(),
             log,
             followed_at: Mutex::new(Some(Instant::now())),
             suspicions: Notify::new(),
             next: AtomicU64::new(first),
             waiting: Mutex::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            closed: CancellationToken::new(),
         }))
     }
 
     /// Handles a packet from another voter. Ignores packets for another voter, and unreadable ones.
-    pub(super) fn heard(&self, raft: &Raft<Group>, node: &str, packet: &[u8]) {
+    pub(super) fn heard(&self, raft: &Raft, node: &str, packet: &[u8]) {
         let Ok(Packet { to, from, number, body }) = decode(packet) else { return };
         if to != self.0.me {
             return;
@@ -88,6 +93,11 @@ impl Peers {
         let request = match body {
             Body::Request(request) => request,
             Body::Answer(answer) => {
+                if !matches!(answer, Answer::Stopped) && self.0.away.lock().remove(&from) {
+                    let raft = raft.clone();
+                    // A voter that has stopped has no back-off.
+                    tokio::spawn(async move { raft.trigger().reset_backoff([from]).await.is_ok() });
+                }
                 if let Some(waiting) = self.0.waiting.lock().remove(&number) {
                     // The receiver is gone if the request has just timed out.
                     let _ = waiting.send(answer);
@@ -105,8 +115,9 @@ impl Peers {
     }
 
     /// Lets this voter handle a request of the voter `from`.
-    pub(super) async fn serve(&self, raft: &Raft<Group>, from: u64, request: Request) -> Answer {
-        let answer = request.serve(raft, self, from).await;
+    pub(super) async fn serve(&self, raft: &Raft, from: u64, request: Request) -> Answer {
+        let served = self.0.closed.run_until_cancelled(request.serve(raft, self, from)).await;
+        let answer = served.and_then(Result::ok).unwrap_or(Answer::Stopped);
         if answer.accepts_sender() {
             *self.0.followed_at.lock() = Some(Instant::now());
         }
@@ -136,9 +147,18 @@ impl Peers {
         self.0.is_muted.store(is_muted, Ordering::Relaxed);
     }
 
-    /// Fails the requests that wait for an answer, so that their tasks end with the voter.
-    pub(super) fn fail_all(&self) {
-        self.0.waiting.lock().clear();
+    /// Fails all requests from now on, so that their tasks end with the voter. openraft waits for each one.
+    pub(super) fn close(&self) {
+        self.0.closed.cancel();
+    }
+
+    /// Returns the voters for which openraft is in its back-off, and forgets them.
+    pub(super) fn take_away(&self) -> BTreeSet<u64> {
+        std::mem::take(&mut *self.0.away.lock())
+    }
+
+    pub(super) fn assembly(&self) -> &Assembly {
+        &self.0.assembly
     }
 
     /// Returns the time since this voter last followed a leader or voted for a candidate.
@@ -171,28 +191,10 @@ impl Peers {
         Peer { peers: self.clone(), voter, node: node.addr.clone() }
     }
 
-    /// Asks all voters at once: this one by `own`, and the others by `ask`. Returns whether a majority
-    /// agrees that includes the voter `needed`. The caller limits the time.
-    pub(super) async fn canvass<F: Future<Output = bool>>(
-        &self,
-        members: &Membership<u64, BasicNode>,
-        needed: u64,
-        own: impl Future<Output = bool>,
-        ask: impl Fn(Peer) -> F,
-    ) -> bool {
-        let named = |id, agrees: Either<_, F>| agrees.map(move |it: bool| it.then_some(id));
-        let mut answers = FuturesUnordered::new();
-        answers.push(named(self.me(), Either::Left(own)));
-        for id in members.voter_ids().filter(|id| *id != self.me()) {
-            let Some(node) = members.get_node(&id) else { continue };
-            answers.push(named(id, Either::Right(ask(self.peer(id, node)))));
-        }
-        let mut agreed = BTreeSet::new();
-        while !(agreed.contains(&needed) && is_majority(members, |id| agreed.contains(&id))) {
-            let Some(answer) = answers.next().await else { return false };
-            agreed.extend(answer);
-        }
-        true
+    /// Waits for a future, unless the time passes or the voter stops.
+    async fn within<F: Future>(&self, time: Duration, future: F) -> Result<F::Output, NoAnswer> {
+        let timed = self.0.closed.run_until_cancelled(timeout(time, future)).await;
+        timed.ok_or(NoAnswer::Stopped)?.map_err(|_| NoAnswer::Late)
     }
 
     fn note_answer(&self, voter: u64) {
@@ -205,25 +207,7 @@ impl Peers {
     }
 }
 
-/// Returns whether the voters that count are a majority. During a change, both sets need one.
-pub(super) fn is_majority(
-    members: &Membership<u64, BasicNode>,
-    counts: impl Fn(u64) -> bool,
-) -> bool {
-    let is_won = |all: &BTreeSet<u64>| 2 * all.iter().filter(|id| counts(**id)).count() > all.len();
-    members.get_joint_config().iter().all(is_won)
-}
-
-impl RaftNetworkFactory<Group> for Peers {
-    type Network = Replica;
-
-    async fn new_client(&mut self, voter: u64, node: &BasicNode) -> Replica {
-        Replica::new(self.peer(voter, node), self.0.log.clone(), self.0.election_timeout)
-    }
-}
-
 /// Another voter.
-#[derive(Clone)]
 pub(super) struct Peer {
     peers: Peers,
     voter: u64,
@@ -243,42 +227,71 @@ pub(super) enum NoAnswer {
     Unexpected,
 }
 
-impl<E: std::error::Error> From<NoAnswer> for RPCError<u64, BasicNode, E> {
-    fn from(why: NoAnswer) -> Self {
-        match why {
-            NoAnswer::NotConnected | NoAnswer::Stopped | NoAnswer::Late => {
-                Unreachable::new(&why).into()
-            }
-            NoAnswer::Unexpected => NetworkError::new(&why).into(),
-        }
-    }
-}
-
 impl Peer {
-    /// Sends a request and waits for the answer. The caller limits the time.
+    pub(super) fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    pub(super) fn voter(&self) -> u64 {
+        self.voter
+    }
+
+    /// Lets the next answer of this voter end openraft's back-off.
+    pub(super) fn note_away(&self) {
+        self.peers.0.away.lock().insert(self.voter);
+    }
+
+    /// Sends a request, and waits for the answer for one election timeout.
     ///
     /// The request is repeated meanwhile. So neither a lost packet nor a late answer leaves the other
     /// voter without heartbeats.
-    pub(super) async fn ask(&self, request: impl Into<Request>) -> Result<Answer, NoAnswer> {
+    pub(super) async fn ask(&self, request: Request) -> Result<Answer, NoAnswer> {
+        let time = self.peers.election_timeout();
+        // Copies of a part would fill a slow link.
+        let is_long = matches!(&request, Request::Snapshot(part) if !part.is_empty());
+        let (time, interval) =
+            if is_long { (time.max(PART_TIMEOUT), None) } else { (time, Some(REPEAT_INTERVAL)) };
+        self.peers.within(time, self.exchange(request, interval)).await?
+    }
+
+    /// Sends the requests of `next` until one is neither refused nor lost, for one election timeout at most.
+    pub(super) async fn ask_until_accepted(
+        &self,
+        next: impl Fn() -> Option<Request>,
+    ) -> Result<Answer, NoAnswer> {
+        let attempts = async {
+            while let Some(request) = next() {
+                match self.ask(request).await {
+                    Ok(Answer::Refused) | Err(_) => sleep(ASK_INTERVAL).await,
+                    Ok(answer) => return Some(answer),
+                }
+            }
+            None
+        };
+        self.peers.within(self.peers.election_timeout(), attempts).await?.ok_or(NoAnswer::Late)
+    }
+
+    /// Sends a request, again after each `interval`, and waits for the answer.
+    async fn exchange(
+        &self,
+        request: Request,
+        interval: Option<Duration>,
+    ) -> Result<Answer, NoAnswer> {
         let inner = &*self.peers.0;
         let number = inner.next.fetch_add(1, Ordering::Relaxed);
         let (sender, mut answer) = oneshot::channel();
         inner.waiting.lock().insert(number, sender);
         let _waiting = Waiting { inner, number };
-        let body = Body::Request(request.into());
-        // A voter that gets the last part of a snapshot twice asks for the whole snapshot again.
-        let is_repeated = !matches!(body, Body::Request(Request::Snapshot { .. }));
-        let packet = Packet { to: self.voter, from: inner.me, number, body };
+        let packet =
+            Packet { to: self.voter, from: inner.me, number, body: Body::Request(request) };
         let answer = loop {
             if inner.is_muted.load(Ordering::Relaxed)
                 || !inner.wire.send(&self.node, packet.encode())
             {
                 return Err(NoAnswer::NotConnected);
             }
-            if !is_repeated {
-                break answer.await;
-            }
-            if let Ok(answer) = timeout(HEARTBEAT, &mut answer).await {
+            let Some(interval) = interval else { break answer.await };
+            if let Ok(answer) = timeout(interval, &mut answer).await {
                 break answer;
             }
         };
@@ -296,66 +309,5 @@ struct Waiting<'a> {
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.inner.waiting.lock().remove(&self.number);
-    }
-}
-
-pub(super) type Answered<T, E = openraft::error::Infallible> =
-    Result<T, RPCError<u64, BasicNode, RaftError<u64, E>>>;
-
-impl RaftNetwork<Group> for Peer {
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<Group>,
-        _: RPCOption,
-    ) -> Answered<AppendEntriesResponse<u64>> {
-        Ok(match self.ask(request).await? {
-            Answer::Appended => AppendEntriesResponse::Success,
-            Answer::AppendedTo(to) => AppendEntriesResponse::PartialSuccess(to.map(Into::into)),
-            Answer::Conflict => AppendEntriesResponse::Conflict,
-            Answer::Outvoted(vote) => AppendEntriesResponse::HigherVote(vote.into()),
-            _ => return Err(NoAnswer::Unexpected.into()),
-        })
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        request: InstallSnapshotRequest<Group>,
-        _: RPCOption,
-    ) -> Answered<InstallSnapshotResponse<u64>, InstallSnapshotError> {
-        let part =
-            SnapshotSegmentId { id: request.meta.snapshot_id.clone(), offset: request.offset };
-        match self.ask(request).await? {
-            Answer::Received(vote) => Ok(InstallSnapshotResponse { vote: vote.into() }),
-            Answer::Restart => {
-                let expect = SnapshotSegmentId { offset: 0, ..part.clone() };
-                let mismatch = SnapshotMismatch { expect, got: part };
-                let error = RaftError::APIError(mismatch.into());
-                Err(RemoteError::new(self.voter, error).into())
-            }
-            _ => Err(NoAnswer::Unexpected.into()),
-        }
-    }
-
-    async fn vote(
-        &mut self,
-        request: VoteRequest<u64>,
-        _: RPCOption,
-    ) -> Answered<VoteResponse<u64>> {
-        match self.ask(request).await? {
-            Answer::Voted { vote, is_granted, last } => {
-                Ok(VoteResponse::new(openraft::Vote::from(vote), last.map(Into::into), is_granted))
-            }
-            _ => Err(NoAnswer::Unexpected.into()),
-        }
-    }
-
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(HEARTBEAT))
-    }
-}
-
-impl fmt::Debug for Peers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Peers").field("me", &self.0.me).finish_non_exhaustive()
     }
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use openraft::{Entry, EntryPayload, Membership, Vote};
+use openraft::EntryPayload;
 use umbel_actors::storage::{OpenMode, Storage, StorageError, StoragePath};
 
 use super::error::{RecoveryError, StartError};
-use super::file::{self, Replacement};
+use super::file::{self, Opened, Replacement};
 use super::format::Position;
+use super::group::{Entry, Membership, Vote};
 use super::kept::{KIND, Owner, Record};
 use super::machine::State;
 use super::{Table, Voter, nodes, voters_of};
@@ -43,7 +44,7 @@ impl<T: Table> Recovery<T> {
             Err(StorageError::NotFound { .. }) => return Err(RecoveryError::NoGroup),
             Err(why) => return Err(StartError::from(why).into()),
         }
-        let (_, owner, kept) = file::open(&*storage, &path).await?;
+        let Opened { owner, kept, .. } = file::open(&*storage, &path).await?;
         let owner = owner.filter(|it| it.kind == KIND).ok_or(RecoveryError::NoGroup)?;
         let mut state = State::open(table, kept.base.as_deref())?;
         for entry in kept.entries.into_values() {

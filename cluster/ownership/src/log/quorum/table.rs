@@ -1,6 +1,6 @@
 /// The replicated state. Each voter has a copy, and all copies are equal after the same command.
 ///
-/// The first byte of a command or a snapshot counts as its version. A voter of an older release never gets it.
+/// The first byte of a command or a snapshot counts as its version. A voter that lacks that version never gets it.
 pub trait Table: Send + Sync + 'static {
     /// Executes a command and returns its answer. `index` is the number of the command, which
     /// increases by one from 1. Only a [`Recovery`](super::Recovery) can skip numbers.

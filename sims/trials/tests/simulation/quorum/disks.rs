@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use umbel::actors::storage::{Journal, JournalOptions};
 use umbel_ownership::__private::quorum::{
     COMMAND_BYTES_MAX, ChangeError, FormError, NotLeader, StartError, Undecided, Voter,
 };
@@ -141,6 +142,43 @@ fn commands_of_the_maximum_length_are_executed_and_longer_ones_refused() {
         assert_eq!(follower.confirm().await, Err(NotLeader { leader: led }));
         assert_eq!(leader.change_voters([]).await, Err(ChangeError::NoVoters));
     });
+}
+
+/// Opens the file of a voter, and returns it with its records.
+async fn journal(disk: &Disk) -> (Journal, Vec<Vec<u8>>) {
+    let (storage, path, mut records) = (disk.storage(), "quorum".parse().unwrap(), Vec::new());
+    let keep = |record: &[u8]| records.push(record.to_vec());
+    let journal = Journal::open(&storage, &path, JournalOptions::default(), keep).await;
+    (journal.unwrap(), records)
+}
+
+#[test]
+fn after_a_power_loss_in_its_first_start_a_file_of_version_1_is_as_before_or_has_version_3() {
+    for moment_ms in (0..80).step_by(5) {
+        run(async |group| {
+            group.started = moment_ms;
+            group.led(1).await[0].stop().await;
+            let mut old = journal(&group.disks["a"]).await.1;
+            old[0][0] = 1;
+            let disk = Disk::new();
+            journal(&disk).await.0.append_and_sync(&old).await.unwrap();
+            group.disks.insert("a".to_owned(), disk.clone());
+            group.pace.lock().sync = Duration::from_millis(10);
+
+            let moment = Duration::from_millis(moment_ms);
+            let started = tokio::time::timeout(moment, group.try_start("a")).await;
+            group.lose_power("a");
+            drop(started);
+            let records = journal(&disk).await.1;
+            assert!(records.starts_with(&old), "{moment_ms} ms");
+            assert!(records.get(old.len()).is_none_or(|next| next[0] == 3), "{moment_ms} ms");
+
+            let a = [group.start("a").await];
+            assert_eq!(propose(leader(&a).await, 2).await, 2);
+            a[0].stop().await;
+            assert_eq!(journal(&disk).await.1[old.len()][0], 3);
+        });
+    }
 }
 
 #[test]

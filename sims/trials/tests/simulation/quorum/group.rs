@@ -133,9 +133,14 @@ impl Group {
 
     /// Ends a voter as a power cut does.
     pub(super) async fn cut_power(&mut self, node: &str, voter: Member) {
+        self.lose_power(node);
+        drop(voter);
+    }
+
+    /// Cuts the power of a node, whose voter may still be starting.
+    pub(super) fn lose_power(&self, node: &str) {
         self.switch.lock().voters.remove(node);
         self.disks[node].power_loss(&mut StdRng::seed_from_u64(self.started));
-        drop(voter);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use umbel_ownership::__private::quorum::NotLeader;
 
 use super::group::{LEASE, NODES, fill, has, leader, propose, run, term};
 
@@ -60,6 +61,38 @@ fn a_voter_that_is_cut_from_the_leader_does_not_depose_it() {
         sleep(4 * LEASE).await;
         assert_eq!(voters[0].confirm().await, Ok(()));
         assert!(voters.iter().all(|voter| term(voter) == before));
+    });
+}
+
+#[test]
+fn a_former_leader_that_restarts_does_not_depose_its_successor() {
+    run(async |group| {
+        let mut voters = group.led(3).await;
+        group.cut_power("a", voters.remove(0)).await;
+        let next = leader(&voters).await;
+        let before = term(next);
+        let a = group.start("a").await;
+        has(&a, propose(next, 2).await).await;
+        sleep(LEASE).await;
+        assert_eq!(next.confirm().await, Ok(()));
+        assert_eq!((term(next), term(&a)), (before, before));
+    });
+}
+
+#[test]
+fn a_leader_that_has_long_had_no_majority_refuses_commands_until_a_voter_is_back() {
+    run(async |group| {
+        let voters = group.led(3).await;
+        group.isolate("b");
+        group.isolate("c");
+        sleep(LEASE).await;
+        assert_eq!(voters[0].propose(vec![1]).await, Err(NotLeader::default().into()));
+        group.heal();
+        group.cut("b", "c");
+        group.cut("c", "b");
+        let since = Instant::now();
+        assert_eq!(propose(&voters[0], 2).await, 2);
+        assert!(since.elapsed() < 1000 * MILLI, "{:?}", since.elapsed());
     });
 }
 
