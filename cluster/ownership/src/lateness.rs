@@ -30,7 +30,7 @@ pub(crate) fn keeps_session(shared: &Shared, session: SessionId) -> bool {
         shared.links.read(|roster| roster.leader().is_none_or(|(path, _)| path.via.is_none()));
     let table = &shared.state.lock().table;
     let takers: BTreeSet<_> = (table.sessions().iter())
-        .filter(|(id, it)| **id != session && !stalled.contains_key(id))
+        .filter(|(id, _)| **id != session && !stalled.contains_key(id))
         .map(|(id, _)| *id)
         .collect();
     let held = table
