@@ -273,16 +273,4 @@ pub(crate) mod tests {
     pub(super) fn found<I: Invariant + Default>(told: &[Record]) -> usize {
         judged::<I>(&recorded(told), &[], &[])
     }
-
-    /// Returns the number of violations at the end.
-    pub(super) fn settled<I: Invariant + Default>(told: &[Record]) -> usize {
-        let (mut invariant, mut found) = (I::default(), Vec::new());
-        let (now, deaths) = (Duration::ZERO, BTreeMap::new());
-        for recorded in recorded(told) {
-            invariant.happened(&recorded, &mut Findings { now, found: &mut found });
-        }
-        let snapshot = Snapshot { now, nodes: &[], deaths: &deaths, shared: None };
-        invariant.settled(&snapshot, &mut Findings { now, found: &mut found });
-        found.len()
-    }
 }

@@ -1,4 +1,4 @@
-//! A journal in a directory. Power losses are tested in `umbel-sims`, with a simulated disk.
+//! A journal in a directory. Power losses are tested in `sims/trials`, with a simulated disk.
 
 use std::fs;
 use std::path::PathBuf;

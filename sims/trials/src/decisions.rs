@@ -4,7 +4,7 @@
 //! minute.
 //!
 //! ```
-//! use umbel_sims::decisions::Decisions;
+//! use umbel_trials::decisions::Decisions;
 //!
 //! let run = Decisions::new().run(7);
 //! assert!(run.ok, "{:?}", run.violations);

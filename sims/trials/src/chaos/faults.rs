@@ -86,6 +86,10 @@ pub(super) fn kind(fault: &Fault) -> &'static str {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::future::pending;
+
+    use umbel_cluster::Node;
+    use umbel_sims::{Planned, World};
 
     use super::*;
 
@@ -97,7 +101,9 @@ mod tests {
         };
         assert_eq!(draw(1), draw(1));
         assert_ne!(draw(1), draw(2));
-        assert!(draw(1).iter().all(|fault| fault.highest() < 3));
+        let planned = draw(1).into_iter().map(|fault| Planned { at_ms: 0, fault }).collect();
+        let world = World::new(0).nodes(3, |_| pending::<Result<Node, String>>());
+        world.faults(umbel_sims::Faults::Planned(planned)).admits().unwrap();
         assert_eq!(draw(1).iter().map(kind).collect::<BTreeSet<_>>().len(), 13);
     }
 }

@@ -142,7 +142,7 @@ mod tests {
         let mut tally = Tally::default();
         let mut fail = |why: String| {
             let outcome = Conclusion::Failed(why);
-            tally.count(&Observation::Concluded { question: String::new(), outcome });
+            tally.count(&Observation::Concluded { question: String::new(), outcome }.into());
         };
         fail("no answer within 1.5s; who knows".to_owned());
         fail("no answer within 20ms; who knows".to_owned());

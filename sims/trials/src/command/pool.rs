@@ -210,6 +210,7 @@ pub(crate) fn caught(scenario: &Scenario, seed: u64, run: impl FnOnce() -> Outco
         settled_after_seconds: None,
         violations: vec![Violation { invariant: DOES_NOT_PANIC.to_owned(), at_seconds: 0.0, what }],
         faults: Vec::new(),
+        plan: None,
         lines: Vec::new(),
         replay: None,
     })

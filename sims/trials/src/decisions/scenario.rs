@@ -30,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Peers and registries of three to five nodes under faults.
 ///
 /// ```
-/// use umbel_sims::decisions::Decisions;
+/// use umbel_trials::decisions::Decisions;
 ///
 /// let run = Decisions::new().run(42);
 /// assert!(run.ok, "{:?}", run.violations);

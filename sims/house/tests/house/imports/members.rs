@@ -495,7 +495,6 @@ pub(super) const TABLE: &[Member] = &[
             "umbel-cluster",
             "umbel-derive",
             "umbel-durable",
-            "umbel-observe",
             "umbel-protocol",
         ],
         ours_in_tests: &[],
