@@ -180,11 +180,8 @@ fn what_is_untidy_is_found() {
 }
 
 #[test]
-fn only_the_simulator_can_switch_safeguards_off() {
+fn only_the_trials_can_switch_safeguards_off() {
     let manifests = files(&root(), &["Cargo.toml"]);
     let enabling = manifests.iter().filter(|(_, text)| text.contains("mutants\""));
-    assert_eq!(
-        enabling.map(|(path, _)| path).collect::<Vec<_>>(),
-        ["sims/Cargo.toml", "sims/trials/Cargo.toml"]
-    );
+    assert_eq!(enabling.map(|(path, _)| path).collect::<Vec<_>>(), ["sims/trials/Cargo.toml"]);
 }
