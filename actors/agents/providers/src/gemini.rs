@@ -44,7 +44,11 @@ impl Api for GenerateContent {
     const LIMIT: &str = "/generationConfig/maxOutputTokens";
 
     fn wire(conversation: &Conversation) -> Self::Wire {
-        completion::GenerateContent::new(GeminiConfig::new(""), model(conversation))
+        // rig refuses a gateway's name such as `google/gemini-3-pro:fast`. The path keeps all of it.
+        let model = model(conversation);
+        let model = model.rsplit_once('/').map_or(model, |(_, last)| last);
+        let model = model.split_once(':').map_or(model, |(first, _)| first);
+        completion::GenerateContent::new(GeminiConfig::new(""), model)
     }
 
     fn path(conversation: &Conversation) -> String {

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use rig_core::completion::{CompletionRequest, ToolDefinition};
+use rig_core::completion::{CompletionRequest, OutputSchema, ToolDefinition};
 use rig_core::message::{
     self, AssistantContent, AssistantMessage, Audio, AudioMediaType, CallId, DocumentContent,
     DocumentMediaType, DocumentSourceKind, Image, ImageMediaType, MimeType, ToolFunction, ToolName,
     ToolResultContent, UserContent, Video, VideoMediaType,
 };
+use rig_core::schemars::Schema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use umbel_agents::{Answer, Attachment, ModelError, ToolCall, ToolChoice};
@@ -61,9 +62,9 @@ pub(crate) fn request(
         }
         _ => None,
     };
-    let schema = conversation.schema().cloned().map(TryInto::try_into).transpose();
-    request.output_schema =
-        schema.map_err(|why| ModelError::NotSent(format!("invalid schema: {why}")))?;
+    let schema = conversation.schema().cloned().map(Schema::try_from).transpose();
+    let schema = schema.map_err(|why| ModelError::NotSent(format!("invalid schema: {why}")))?;
+    request.output_schema = schema.map(OutputSchema::new);
     Ok(request)
 }
 

@@ -171,6 +171,39 @@ async fn the_users_generation_config_is_merged_below_the_budget_and_the_turn() {
     assert_eq!(mock.seen().body["generationConfig"], expected);
 }
 
+/// A gateway that has its own names for Gemini's models.
+struct Gateway;
+
+impl Dialect for Gateway {
+    type Protocol = umbel_providers::GenerateContent;
+    const NAME: &str = Gemini::NAME;
+    const MODEL: &str = "google/gemini-3-pro-preview:fast";
+    const PATH: &str = "models/google/gemini-3-pro-preview:fast:streamGenerateContent?alt=sse";
+    const KEY: (&str, &str) = Gemini::KEY;
+
+    fn read(headers: &HeaderMap, body: &Value) -> Result<Seen, String> {
+        Gemini::read(headers, body)
+    }
+
+    fn answer(text: &[&str], calls: &[(&str, Value)], end: Stop) -> Vec<Value> {
+        Gemini::answer(text, calls, end)
+    }
+
+    fn whole() -> Value {
+        Gemini::whole()
+    }
+
+    fn error(trouble: Trouble) -> (u16, Value) {
+        Gemini::error(trouble)
+    }
+}
+
+#[tokio::test]
+async fn a_gateway_gets_its_own_name_of_the_model() {
+    let mock = Mock::<Gateway>::start().await;
+    assert_eq!(ask(&mock.client(), &hi()).await.unwrap().text, "Hello there.");
+}
+
 #[tokio::test]
 async fn a_blocked_prompt_is_a_refusal() {
     let mock = Mock::<Gemini>::start().await;
