@@ -118,6 +118,8 @@ pub mod pages {
     pub mod web {}
     #[doc = include_str!("../docs/operations/deploy.md")]
     pub mod operations_deploy {}
+    #[doc = include_str!("../docs/operations/monitoring.md")]
+    pub mod operations_monitoring {}
     #[doc = include_str!("../docs/operations/sizing.md")]
     pub mod operations_sizing {}
 }

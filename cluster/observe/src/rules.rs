@@ -9,14 +9,14 @@ mod link;
 mod node;
 pub(crate) mod ownership;
 
+use std::collections::BTreeMap;
+
 pub(crate) use self::cluster::{SETTLED_MS, Standing, Witnesses, cluster};
 pub(crate) use self::link::{link, merge};
 pub(crate) use self::node::{
     PAUSE_MS, STUCK_MS, actor, alone, certificate, dead_letters, failing_task, gave_up,
     is_near_limit, late, paused, refused, restarts, same_failure, topic_loses, trouble, unhealthy,
 };
-use std::collections::BTreeMap;
-
 use crate::collect::sort;
 use crate::schema::{Data, Finding, Severity};
 

@@ -204,7 +204,7 @@ impl Sampler {
             }
         }
         for (name, instance) in
-            self.modules.iter().filter(|(name, it)| before.get(*name) != Some(it))
+            self.modules.iter().filter(|(name, it)| before.get(*name) != Some(*it))
         {
             observer.record(
                 ("module", Severity::Normal),
