@@ -153,7 +153,9 @@ pub use url::{DatabaseKind, DatabaseUrl, UrlError};
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::migrate::{Program, migrate_module, migrate_own};
+    pub use crate::migrate::{
+        Program, before_migration, migrate_module, migrate_own, migrate_own_until,
+    };
     pub use crate::operation::begin_long_operation;
     pub use crate::privileges::protect_new_objects;
     pub use crate::statements::Statements;

@@ -108,14 +108,16 @@ impl Database {
         module: &str,
         migrations: &[Migration],
     ) -> Result<Migrated, MigrateError> {
-        self.migrating(module, migrations, Author::Caller).await
+        self.migrating(module, migrations, Author::Caller, u32::MAX).await
     }
 
+    /// Runs the pending migrations up to the number `last`.
     fn migrating<'a>(
         &'a self,
         module: &'a str,
         migrations: &'a [Migration],
         author: Author<'a>,
+        last: u32,
     ) -> BoxFuture<'a, Result<Migrated, MigrateError>> {
         Box::pin(async move {
             let plan = Plan::new(module, migrations, self.kind())?;
@@ -129,8 +131,7 @@ impl Database {
                 why: ServerError::wrap(why),
             };
             let step_within = self.options().operation_within;
-            let waits = self.options().acquire_within.saturating_add(self.options().migrate_within);
-            let begin_within = waits.saturating_add(step_within);
+            let begin_within = self.begin_migrating_within();
             loop {
                 // Read the history again under the lock: another program may have run migrations
                 // meanwhile.
@@ -148,7 +149,7 @@ impl Database {
                 };
                 migrated.version = applied.last().map(Applied::version);
                 let Next { migration, ahead } = plan.next(&applied, self.options().ahead)?;
-                let Some(migration) = migration else {
+                let Some(migration) = migration.filter(|it| it.version() <= last) else {
                     migrated.ahead = ahead.iter().map(Applied::version).collect();
                     if !ahead.is_empty() {
                         let ahead = &migrated.ahead;
@@ -243,6 +244,13 @@ impl Database {
         })
     }
 
+    /// Returns the deadline of [`Self::begin_migrating`].
+    fn begin_migrating_within(&self) -> Duration {
+        let options = self.options();
+        let waits = options.acquire_within.saturating_add(options.migrate_within);
+        waits.saturating_add(options.operation_within)
+    }
+
     /// Begins a transaction that holds the lock for migrations.
     async fn begin_migrating(
         &self,
@@ -306,7 +314,7 @@ pub async fn migrate_module(
     migrations: &[Migration],
     program: &Program,
 ) -> Result<Migrated, MigrateError> {
-    database.migrating(module, migrations, Author::Module(program)).await
+    database.migrating(module, migrations, Author::Module(program), u32::MAX).await
 }
 
 /// Does the same as [`Database::migrate`] for Umbel's own tables, which it [protects](crate::__private::protect_new_objects).
@@ -318,7 +326,46 @@ pub async fn migrate_own(
     module: &str,
     migrations: &[Migration],
 ) -> Result<Migrated, MigrateError> {
-    database.migrating(module, migrations, Author::Umbel).await
+    migrate_own_until(database, module, migrations, u32::MAX).await
+}
+
+/// Does the same as [`migrate_own`], but runs no migration whose number is above `last`.
+///
+/// # Errors
+/// Returns the errors of [`Database::migrate`].
+pub async fn migrate_own_until(
+    database: &Database,
+    module: &str,
+    migrations: &[Migration],
+    last: u32,
+) -> Result<Migrated, MigrateError> {
+    database.migrating(module, migrations, Author::Umbel, last).await
+}
+
+/// Runs short `work` in a transaction that holds the lock for migrations. Returns `None` instead if the migration
+/// with the number `version` has run.
+///
+/// # Errors
+/// Returns the errors of [`Database::migrate`]. That of `work` is [`MigrateError::Bookkeeping`].
+pub async fn before_migration<T>(
+    database: &Database,
+    module: &str,
+    version: u32,
+    work: impl AsyncFnOnce(&mut AnyConnection) -> Result<T, sqlx::Error>,
+) -> Result<Option<T>, MigrateError> {
+    let bookkeeping =
+        |why| MigrateError::Bookkeeping { module: module.into(), why: ServerError::wrap(why) };
+    let beginning = database.begin_migrating(module, ForeignKeys::On);
+    let begun = database.in_time(database.begin_migrating_within(), beginning).await;
+    let mut transaction = begun.map_err(bookkeeping)??;
+    let step = async move {
+        let applied = history::read(&mut transaction, module, database.kind()).await?;
+        let has_run = applied.iter().any(|it| it.version() == version);
+        let value = if has_run { None } else { Some(work(&mut transaction).await?) };
+        transaction.commit().await.map(|()| value)
+    };
+    let outcome = database.in_time(database.options().operation_within, step).await;
+    outcome.flatten().map_err(bookkeeping)
 }
 
 async fn lock(connection: &mut AnyConnection, within: Duration) -> Result<(), sqlx::Error> {
