@@ -50,10 +50,9 @@ fn first_tick(repeat: &str, mut since: i64, old: Option<&Mail>) -> Option<(i64, 
 
 /// Returns the stored periodic reminder of the same name. Fails if the store cannot list all reminders of the actor.
 async fn replaced(store: &dyn Store, kind: &str, new: &Mail) -> Result<Option<Mail>, ()> {
-    let queues = store.queues().ok_or(())?;
     // The deadline of the turn ends this wait.
     let rows = loop {
-        match queues.mail_of(kind, &new.key, REMINDERS_MAX).await {
+        match store.mail_of(kind, &new.key, REMINDERS_MAX).await {
             Ok(rows) => break rows,
             Err(_) => sleep(RETRY_PAUSE).await,
         }

@@ -66,7 +66,7 @@ impl<A: Durable> Actors<A> {
             listing.after = Some(last.place());
             for it in page {
                 checked.messages += 1;
-                let why = json::decode_message::<A::Message>(it.mail.json()).err();
+                let why = json::decode_message::<A::Message>(&it.mail.encoded()).err();
                 checked.add(&it.mail.key, "message", why);
             }
         }

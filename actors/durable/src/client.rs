@@ -25,7 +25,6 @@ use crate::limits;
 use crate::probe::{Safeguard, Step};
 use crate::request::{Caller, Outcome, Request, Scope, margin};
 use crate::shared::Shared;
-use crate::store::plain::lacks_queues;
 use crate::store::shard_of;
 
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(5), Duration::from_millis(250));
@@ -131,7 +130,6 @@ impl Client {
         scope: Scope,
         within: Duration,
     ) -> Result<u64, DurableError> {
-        self.shared.store.queues().ok_or_else(|| Unavailable(lacks_queues().to_string()))?;
         let message = Ok(Arc::default());
         let draft =
             Draft { key, id: None, message, is_tell: false, is_pure_read: false, position: None };

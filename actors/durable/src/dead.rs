@@ -5,10 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::actors::Actors;
 use crate::durable::Durable;
-use crate::json::unmarked;
 use crate::limits::duration;
 use crate::shared::Shared;
-use crate::store::{Listing, Place, StoreError, Stored, Waiting, Which, shards};
+use crate::store::{Listing, Place, StoreError, Waiting, Which, shards};
 
 /// Maximum number of dead letters on a page.
 const PAGE: usize = 100;
@@ -26,7 +25,7 @@ pub struct DeadLetter {
     pub message: Arc<str>,
     /// The name, if the message is a reminder.
     pub name: Option<Arc<str>>,
-    /// The time at which it was sent, or at which the reminder was due. In a `Store` of your own, that of its last retry.
+    /// The time at which it was sent, or at which the reminder was due.
     pub sent: SystemTime,
     /// The number of its attempts.
     pub attempts: u32,
@@ -50,7 +49,7 @@ impl<A: Durable> Actors<A> {
     /// Returns the error of the store.
     pub async fn retry(&self, which: Which) -> Result<u64, StoreError> {
         let shared = &self.client.shared;
-        let count = shared.retry(A::KIND, which).await?;
+        let count = shared.store.retry(A::KIND, which).await?;
         shards().filter(|_| count > 0).for_each(|shard| shared.hint(A::KIND, shard));
         Ok(count)
     }
@@ -65,10 +64,6 @@ impl<A: Durable> Actors<A> {
 }
 
 impl Shared {
-    pub(crate) fn retry<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
-        self.queues().retry_in_place(kind, which)
-    }
-
     pub(crate) async fn dead(
         &self,
         kind: &str,
@@ -83,7 +78,7 @@ fn dead_letter(waiting: Waiting) -> DeadLetter {
     let (place, mail) = (waiting.place(), waiting.mail);
     DeadLetter {
         id: mail.id,
-        message: unmarked(mail.json()).into(),
+        message: mail.message,
         key: mail.key,
         name: mail.name,
         sent: UNIX_EPOCH + duration(mail.sent),

@@ -187,8 +187,8 @@ impl Cursor {
         }
         gaps.retain(|(_, after, last)| after < last);
         page.missed = gaps.iter().map(|(_, after, last)| last - after).sum();
-        if let Some(queues) = store.queues().filter(|_| page.missed > 0) {
-            page.missed = page.missed.saturating_sub(queues.purged(kind, &gaps).await?);
+        if page.missed > 0 {
+            page.missed = page.missed.saturating_sub(store.purged(kind, &gaps).await?);
         }
         Ok(page)
     }

@@ -13,7 +13,7 @@ use crate::rows::{Mail, Posted};
 
 /// The number that sets a turn apart from all others with its caller's id: those in other databases, and earlier ones.
 ///
-/// The first use of an id in a store without an identity has none. Its ids are those of release 0.1.1.
+/// The first use of an id in a store whose identity is 0 has none.
 pub(crate) type Salt = Option<u64>;
 
 /// Returns the salt of a turn, from the store's identity, and the name and the earlier uses of its caller's id.
@@ -42,7 +42,7 @@ pub(crate) fn assign(cause: i64, mail: &mut [Posted]) {
     let mut used = BTreeSet::new();
     for Posted { kind, mail } in mail {
         let name = mail.name.as_deref().unwrap_or_default();
-        let parts = [text(kind), text(&mail.key), text(name), json::digest(mail.json())];
+        let parts = [text(kind), text(&mail.key), text(name), json::digest(&mail.message)];
         let first = hash(cause, parts);
         let last = used.range((first, 0)..=(first, u64::MAX)).next_back();
         let position = last.map_or(0, |(_, position)| position + 1);

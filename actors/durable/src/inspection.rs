@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::DurableError;
 use crate::actors::Actors;
+use crate::buffered::unmarked;
 use crate::durable::Durable;
-use crate::json::unmarked;
 use crate::limits::{self, duration};
 use crate::request::Scope;
 use crate::shared::Shared;
@@ -51,7 +51,7 @@ pub struct StoredMessage {
     pub due: Option<SystemTime>,
     /// The number of its failed attempts.
     pub attempts: u32,
-    /// The reason of the last failure.
+    /// The reason of the last failure or postponement.
     pub error: Option<Arc<str>>,
 }
 
@@ -67,7 +67,7 @@ impl<A: Durable> Actors<A> {
     /// Reads the state and the mail of an actor from the store. It runs no turn, and needs no holder.
     ///
     /// # Errors
-    /// Returns the error of the store. A [`Store`](crate::Store) of your own lacks this call.
+    /// Returns the error of the store.
     pub async fn inspect(&self, key: &str) -> Result<Inspection, StoreError> {
         self.client.shared.inspect(A::KIND, key).await
     }
@@ -90,7 +90,7 @@ impl<A: Durable> Actors<A> {
     ///
     /// # Errors
     /// After [`DurableError::Unknown`], a part may be deleted and the work may go on: repeat the call.
-    /// Returns [`DurableError::Unavailable`] without a holder, and for a [`Store`](crate::Store) of your own.
+    /// Returns [`DurableError::Unavailable`] without a holder.
     pub async fn purge(&self, key: &str) -> Result<(), DurableError> {
         self.client.erase(key, Scope::Actor, self.within).await.map(drop)
     }
@@ -116,10 +116,9 @@ impl Shared {
         kind: &'static str,
         key: &str,
     ) -> Result<Inspection, StoreError> {
-        let queues = self.queues();
         let states = vec![limits::name("key", key).map_err(StoreError::Rejected)?];
         let state = self.store.read(&Read { kind, states, ..Read::default() }).await?.states.pop();
-        let rows = queues.mail_of(kind, key, MAIL_MAX + 1).await?;
+        let rows = self.store.mail_of(kind, key, MAIL_MAX + 1).await?;
         let list_of = |it: &Mail| (it.due == 0, it.due == NEVER);
         let lists = rows.chunk_by(|one, next| list_of(&one.mail) == list_of(&next.mail));
         let mail: Vec<_> =
@@ -129,8 +128,8 @@ impl Shared {
             state: state.flatten().map(|it| unmarked(&it.json).into()),
             has_more: mail.len() < rows.len() || bytes >= LIST_BYTES,
             mail,
-            is_paused: queues.is_paused(kind, key).await?,
-            is_kind_paused: queues.is_paused(kind, ALL_KEYS).await?,
+            is_paused: self.store.is_paused(kind, key).await?,
+            is_kind_paused: self.store.is_paused(kind, ALL_KEYS).await?,
         })
     }
 }
@@ -138,7 +137,7 @@ impl Shared {
 fn stored(mail: &Mail) -> StoredMessage {
     StoredMessage {
         id: mail.id,
-        message: unmarked(mail.json()).into(),
+        message: mail.message.clone(),
         name: mail.name.clone(),
         sent: UNIX_EPOCH + duration(mail.sent),
         due: (mail.due != NEVER).then(|| UNIX_EPOCH + duration(mail.time())),

@@ -24,8 +24,7 @@ use self::buffering::Watched;
 use self::ignored::Ignored;
 use self::notes::Notes;
 pub(crate) use self::wide::edit_as_value;
-pub(crate) use crate::compat::unmarked;
-use crate::compat::{is_marked, marked_if};
+use crate::buffered::{is_marked, marked_if};
 use crate::hot::Hot;
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
 

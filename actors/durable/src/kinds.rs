@@ -74,7 +74,7 @@ impl Kinds {
     pub(crate) async fn run(&self, kind: Kind, options: Option<Options>) -> Result<(), StartError> {
         let has_options = options.is_some();
         let options = options.unwrap_or_default();
-        self.check(kind, &options)?;
+        Self::check(kind, &options)?;
         let mut slot = self.slot(kind).lock_owned().await;
         let failover = match &mut *slot {
             Some(running) if running.of != kind.of => return Err(kind.invalid(SAME_NAME)),
@@ -106,7 +106,7 @@ impl Kinds {
         self.slots.lock().entry(kind.name).or_default().clone()
     }
 
-    fn check(&self, kind: Kind, options: &Options) -> Result<(), StartError> {
+    fn check(kind: Kind, options: &Options) -> Result<(), StartError> {
         let Kind { name, format, .. } = kind;
         let invalid = |why| kind.invalid(why);
         if !(1..=i32::MAX.cast_unsigned()).contains(&format) {
@@ -118,13 +118,7 @@ impl Kinds {
         if name.starts_with("$umbel/") {
             return Err(invalid("names that begin with `$umbel/` are reserved"));
         }
-        options.check().map_err(invalid)?;
-        if options.needs_queues() && self.shared.store.queues().is_none() {
-            return Err(invalid(
-                "`in_order` and `rate` need `MemoryStore`, or a `SqlStore` whose migration has finished",
-            ));
-        }
-        Ok(())
+        options.check().map_err(invalid)
     }
 
     async fn start_worker(

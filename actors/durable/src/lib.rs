@@ -48,14 +48,13 @@
 //! - A turn gets an already decoded state only if its kind declares `SHARES_STATE`. That value is the one that the
 //!   turn's stored text decodes to. A write never gets a value that a handler has had.
 //! - Umbel's stores read a key's events from one snapshot, together with the head and the floor of its shard.
-//! - Release 0.1.1 keeps some facts as marks within messages and errors. Only `compat` knows those marks, here and
-//!   in `umbel-durable-sql`. A new fact gets a column.
+//! - The engine decides by no text of an error. A fact about mail has a field in [`store::Mail`] or in its `meta`.
 
 mod actors;
+mod buffered;
 mod catch_up;
 mod check;
 mod client;
-mod compat;
 mod dead;
 mod durable;
 mod durables;
@@ -128,7 +127,6 @@ pub use self::when::When;
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::compat::{AFTER_REFUSAL, MARK, POSTPONED};
     pub use crate::events::{oldest_events, seen_events};
     pub use crate::hints::{Hint, HintTopics, NewEvents, Received};
     pub use crate::home::{Cluster, Holder};
@@ -141,8 +139,5 @@ pub mod __private {
     };
     pub use crate::publication::Publication;
     pub use crate::request::{Caller, Outcome, Request, Scope};
-    pub use crate::rows::Meta;
-    pub use crate::store::queues::{
-        ALL_KEYS, Erase, Erased, Heads, NewError, Numbers, Part, Queued, Queues, Share, merged,
-    };
+    pub use crate::store::queues::{Queued, start_of};
 }

@@ -160,11 +160,6 @@ impl Options {
         format!("{self:?}") == format!("{other:?}") && resources.all(|(a, b)| Arc::ptr_eq(a, b))
     }
 
-    /// Returns whether an option works only with the queues of a store.
-    pub(crate) fn needs_queues(&self) -> bool {
-        self.in_order || self.rate.is_some()
-    }
-
     /// Returns the first option that cannot work.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         if self.concurrency == 0 {

@@ -6,8 +6,7 @@ use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::limits::{self, COMPARE_WITHIN};
 use crate::shared::Shared;
-use crate::store::queues::{ALL_KEYS, Queues};
-use crate::store::{StoreError, shard_of, shards};
+use crate::store::{ALL_KEYS, Store, StoreError, shard_of, shards};
 
 /// Maximum number of pauses on a page.
 const PAGE: usize = 1000;
@@ -29,9 +28,9 @@ impl<A: Durable> Actors<A> {
     /// [`resume`](Self::resume).
     ///
     /// # Errors
-    /// Returns the error of the store. A [`Store`](crate::Store) of your own has no pauses.
+    /// Returns the error of the store.
     pub async fn pause(&self, keys: Keys<'_>) -> Result<(), StoreError> {
-        self.client.shared.queues_of(A::KIND).await?.pause(A::KIND, &keys.stored()?).await?;
+        self.client.shared.store_of(A::KIND).await?.pause(A::KIND, &keys.stored()?).await?;
         self.hint(keys);
         Ok(())
     }
@@ -41,7 +40,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns the error of the store.
     pub async fn resume(&self, keys: Keys<'_>) -> Result<(), StoreError> {
-        self.client.shared.queues_of(A::KIND).await?.resume(A::KIND, &keys.stored()?).await?;
+        self.client.shared.store_of(A::KIND).await?.resume(A::KIND, &keys.stored()?).await?;
         self.hint(keys);
         Ok(())
     }
@@ -51,7 +50,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns the error of the store.
     pub async fn paused(&self, after: Option<&str>) -> Result<Vec<Arc<str>>, StoreError> {
-        self.client.shared.queues().paused(A::KIND, after, PAGE).await
+        self.client.shared.store.paused(A::KIND, after, PAGE).await
     }
 
     fn hint(&self, keys: Keys<'_>) {
@@ -64,8 +63,8 @@ impl<A: Durable> Actors<A> {
 }
 
 impl Shared {
-    /// Returns the queues of this node's store, unless the holders of a kind have another one.
-    pub(crate) async fn queues_of(&self, kind: &str) -> Result<&dyn Queues, StoreError> {
+    /// Returns this node's store, unless the holders of a kind have another one.
+    pub(crate) async fn store_of(&self, kind: &str) -> Result<&dyn Store, StoreError> {
         if let Some(cluster) = &self.cluster
             && cluster.has_other_store(kind, COMPARE_WITHIN).await
         {
@@ -74,7 +73,7 @@ impl Shared {
             );
             return Err(StoreError::Unavailable(why));
         }
-        Ok(self.queues())
+        Ok(&*self.store)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The record that an actor has published a stored module event, by which a purge finds that event.
 //!
-//! Release 0.1.1 refuses a message with an unknown field, so the event cannot name its publisher. Instead, the
-//! publisher's commit has a receipt whose digest is the id of the mail. Each copy of the event has that id.
+//! The event does not name its publisher. Instead, the publisher's commit has a receipt whose digest is the id of the
+//! mail. Each copy of the event has that id.
 
 use std::time::Duration;
 

@@ -92,7 +92,7 @@ impl Request {
     /// Returns the row of a tell.
     pub(crate) fn to_mail(&self, id: i64, sent: i64) -> Mail {
         let mut mail = Mail { id, sent, ..Mail::plain(self.key.clone(), self.message.clone()) };
-        mail.set_trace(self.trace.as_deref());
+        mail.meta.trace.clone_from(&self.trace);
         mail
     }
 

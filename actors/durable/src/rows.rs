@@ -1,10 +1,14 @@
 //! The rows of a store, and their shards.
 
+mod meta;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use umbel_actors::__private::rendezvous;
-use umbel_actors::TraceContext;
+
+pub use self::meta::Meta;
+use crate::buffered::{is_marked, marked_if, unmarked};
 
 /// The number of shards of each kind. It never changes.
 pub const SHARDS: usize = 64;
@@ -49,22 +53,10 @@ pub struct Mail {
     pub due: i64,
     /// The number of attempts that have failed.
     pub attempts: u32,
-    /// The reason of the last failure.
+    /// The reason of the last failure or postponement, for people to read.
     pub error: Option<Arc<str>>,
-}
-
-/// The facts about mail for which [`Mail`] has no field.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Meta {
-    /// The trace context of the sender.
-    pub trace: Option<TraceContext>,
-    /// True if serde buffers a part of the message.
-    pub is_buffered: bool,
-    /// True if the mail waits for a time of its handler's choice, and has used no attempt for that.
-    pub is_postponed: bool,
-    /// The number of its turns that have begun and not ended.
-    pub crashes: u8,
+    /// Further facts.
+    pub meta: Meta,
 }
 
 /// Mail for an actor of any kind. It belongs to the [shard](shard_of) of its key.
@@ -189,24 +181,30 @@ impl Mail {
     }
 
     /// Returns whether this is a further try, after a failure or a postponement.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_retry(&self) -> bool {
-        (1..NEVER).contains(&self.due) && (self.attempts > 0 || self.is_postponed())
+        (1..NEVER).contains(&self.due) && (self.attempts > 0 || self.meta.is_postponed)
     }
 
-    /// Returns mail that is due at once, and has no id or time yet.
-    pub(crate) fn plain(key: Arc<str>, message: Arc<str>) -> Self {
+    /// Returns the message as its sender has encoded it, with the mark of a buffered value.
+    pub(crate) fn encoded(&self) -> Arc<str> {
+        marked_if(self.message.clone(), self.meta.is_buffered)
+    }
+
+    /// Returns mail with an encoded message. It is due at once, and has no id or time yet.
+    pub(crate) fn plain(key: Arc<str>, encoded: Arc<str>) -> Self {
+        let is_buffered = is_marked(&encoded);
         Self {
             id: 0,
             key,
-            message,
+            message: if is_buffered { unmarked(&encoded).into() } else { encoded },
             name: None,
             repeat: None,
             sent: 0,
             due: 0,
             attempts: 0,
             error: None,
+            meta: Meta { is_buffered, ..Meta::default() },
         }
     }
 }

@@ -15,14 +15,11 @@ use crate::home::Cluster;
 use crate::inbox::Inbox;
 use crate::isolation::Isolation;
 use crate::probe::Probe;
-use crate::store::plain::PlainQueues;
-use crate::store::queues::Queues;
 use crate::store::{SHARDS, Store};
 
 pub(crate) struct Shared {
     pub(crate) system: System,
     pub(crate) store: Arc<dyn Store>,
-    plain: PlainQueues,
     pub(crate) cluster: Option<Arc<dyn Cluster>>,
     pub(crate) probe: Option<Arc<dyn Probe>>,
     pub(crate) feeds: Arc<Feeds>,
@@ -47,7 +44,6 @@ impl Shared {
         let source = Source::new(system.clone(), store.clone(), cluster.clone().map(|it| it as _));
         Self {
             feeds: Feeds::new(source).into(),
-            plain: PlainQueues { store: store.clone(), system: system.clone() },
             system,
             store,
             cluster,
@@ -87,11 +83,6 @@ impl Shared {
         let mut others = self.views().filter(|it| !std::ptr::addr_eq(Arc::as_ptr(it), self));
         // A worker counts for more than a start, because both may have started the kind once.
         others.any(|it| it.runs(kind) > here)
-    }
-
-    /// Returns the store's own queues, or the adapter while it has none.
-    pub(crate) fn queues(&self) -> &dyn Queues {
-        self.store.queues().unwrap_or(&self.plain)
     }
 
     pub(crate) fn hint(&self, kind: &'static str, shard: u8) {

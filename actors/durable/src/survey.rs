@@ -79,13 +79,13 @@ async fn pauses(
     shared: &Shared,
     backlogs: &[Backlog],
 ) -> Result<Vec<(String, Arc<str>)>, StoreError> {
-    let queues = shared.queues();
+    let store = &shared.store;
     let mut kinds: BTreeSet<&str> = shared.kinds().into_iter().collect();
     kinds.extend(backlogs.iter().map(|it| it.kind.as_str()));
     let mut pauses = Vec::new();
-    let kinds = queues.with_pauses(kinds.into_iter().map(String::from).collect()).await?;
+    let kinds = store.with_pauses(kinds.into_iter().map(String::from).collect()).await?;
     for kind in kinds.into_iter().take(KINDS_MAX) {
-        let keys = queues.paused(&kind, None, PAUSES_MAX).await?;
+        let keys = store.paused(&kind, None, PAUSES_MAX).await?;
         pauses.extend(keys.into_iter().map(|key| (kind.clone(), key)));
     }
     Ok(pauses)

@@ -178,7 +178,7 @@ impl<A: Durable> TestTurn<A> {
 
 /// Returns mail as the letter from which it was made.
 fn letter(posted: &Posted) -> Letter {
-    let mail = Mail::plain(posted.mail.key.clone(), posted.mail.to_json());
+    let mail = Mail::plain(posted.mail.key.clone(), posted.mail.encoded());
     Letter(Ok(Posted { kind: posted.kind, mail }))
 }
 

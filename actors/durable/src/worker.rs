@@ -82,7 +82,7 @@ pub(crate) async fn work(parts: Parts, id: WorkerId) -> Infallible {
         Profile { kind, is_pure, shares_shards, identity, options, probe: shared.probe.clone() };
     let releases = Releases::new(&profile);
     let mut engine = Engine::new(profile, shared.isolation.clone(), now(shared), shared.random());
-    engine.set_polls_from(shared.queues().join_polls());
+    engine.set_polls_from(shared.store.join_polls());
     let reporter = Reporter::new(shared.health.clone(), kind);
     let mut worker = Worker {
         id,

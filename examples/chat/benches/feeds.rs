@@ -196,9 +196,9 @@ fn main() -> Result<(), Failure> {
 struct Timed(Box<dyn Store>, watch::Sender<Instant>);
 
 macro_rules! pass_on {
-    ($a:lifetime $($method:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*) => {$(
-        fn $method<$a>(&$a self, $($argument: $type),*) -> Stored<$a, $answer> {
-            self.0.$method($($argument),*)
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        fn $name<'a>(&'a self, $($argument: $type),*) -> Stored<'a, $result> {
+            self.0.$name($($argument),*)
         }
     )*};
 }
@@ -216,7 +216,13 @@ impl Store for Timed {
         self.0.attach(deployment)
     }
 
-    pass_on! { 'a
+    fn identity(&self) -> i64 {
+        self.0.identity()
+    }
+
+    umbel_testkit::calls_for_keys!(pass_on);
+
+    pass_on! {
         claim(kind: &'a str, shards: &'a [u8], stamp: i64) -> Vec<store::Claimed>;
         read(read: &'a store::Read) -> store::Snapshot;
         events(kind: &'a str, after: &'a [u64; store::SHARDS], limit: usize) -> store::EventRows;
@@ -224,7 +230,7 @@ impl Store for Timed {
         sweep(sweep: &'a store::Sweep) -> bool;
         states(kind: &'a str, after: Option<&'a str>, limit: usize) -> Vec<(Arc<str>, store::State)>;
         mail(listing: &'a store::Listing) -> Vec<store::Waiting>;
-        retry(kind: &'a str, which: Which, now: i64) -> u64;
+        retry(kind: &'a str, which: Which) -> u64;
         discard(kind: &'a str, which: Which) -> u64;
         survey(now: i64) -> Vec<store::Backlog>;
     }

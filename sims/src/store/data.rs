@@ -1,9 +1,9 @@
 //! The content of the store, and the effect of each call.
 
-use umbel_durable::__private::{FeedProbe, Heads, Share};
+use umbel_durable::__private::FeedProbe;
 use umbel_durable::store::{
-    Claimed, Commit, Committed, EventRows, KeyEvents, KeyRead, Read, SHARDS, Snapshot, Sweep,
-    Tables,
+    Claimed, Commit, Committed, EventRows, Heads, KeyEvents, KeyRead, Read, SHARDS, Share,
+    Snapshot, Sweep, Tables,
 };
 use umbel_durable::{StoreError, Which};
 
@@ -111,9 +111,9 @@ impl Data {
         self.tables.sweep(sweep);
     }
 
-    pub(super) fn retry(&mut self, kind: &str, which: Which, now: i64) -> u64 {
+    pub(super) fn retry(&mut self, kind: &str, which: Which) -> u64 {
         self.ledger.end_dead(kind, which, true);
-        self.tables.retry(kind, which, now)
+        self.tables.retry(kind, which)
     }
 
     pub(super) fn discard(&mut self, kind: &str, which: Which) -> u64 {

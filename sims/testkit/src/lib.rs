@@ -35,6 +35,7 @@ pub mod services;
 pub mod site;
 #[cfg(feature = "storage")]
 pub mod storage;
+mod store;
 #[cfg(feature = "supervision")]
 pub mod supervision;
 #[cfg(feature = "transport")]

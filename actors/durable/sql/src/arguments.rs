@@ -2,10 +2,9 @@
 
 use serde::{Serialize, Serializer};
 use umbel_durable::store::{
-    Commit, LIST_BYTES, Listing, Lookup, NEVER, Place, Posted, Read, shard_of, shards,
+    Commit, LIST_BYTES, Listing, Lookup, Meta, NEVER, Place, Posted, Read, Which, shard_of, shards,
 };
 
-use crate::compat::MetaColumn;
 use crate::search::Search;
 use crate::statement::Argument;
 
@@ -14,7 +13,7 @@ use crate::statement::Argument;
 pub(crate) enum Values {
     /// One argument has the bytes of all values, and the lists have their positions.
     Packed,
-    /// Each value is a string in its list, which the database must parse and unescape.
+    /// Each value is a string in its list, which SQLite must parse and unescape. A file in UTF-16 needs that.
     Escaped,
 }
 
@@ -77,7 +76,7 @@ struct Mail<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    meta: Option<MetaColumn>,
+    meta: Option<&'a Meta>,
 }
 
 #[derive(Serialize)]
@@ -150,7 +149,7 @@ pub(crate) fn of_commit<'a>(commit: &'a Commit, values: Values) -> Vec<Argument>
             name: mail.name.as_deref(),
             repeat: mail.repeat.as_deref(),
             error: mail.error.as_deref(),
-            meta: MetaColumn::of(mail),
+            meta: (mail.meta != Meta::default()).then_some(&mail.meta),
         })),
         Argument::list(commit.receipts.iter().map(|it| Receipt {
             key: &it.key,
@@ -232,4 +231,14 @@ pub(crate) fn of_listing(listing: &Listing) -> Vec<Argument> {
         listing.limit.into(),
         LIST_BYTES.into(),
     ]
+}
+
+/// Returns the lowest and the highest id of the chosen dead letters.
+pub(crate) fn of_which(which: Which) -> [Argument; 2] {
+    let ids = match which {
+        Which::One(id) => [id, id],
+        Which::All => [i64::MIN, i64::MAX],
+        _ => unreachable!("this crate is released with the one that defines the choices"),
+    };
+    ids.map(Argument::Number)
 }

@@ -3,22 +3,22 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tokio::time::Instant;
 use umbel_actors::Traces;
-use umbel_durable::__private::{FeedProbe, Queues};
+use umbel_durable::__private::FeedProbe;
 use umbel_durable::store::{
-    Backlog, Claimed, Commit, Committed, Deployment, EventRows, Followed, KeyEvents, KeyRead,
-    LIST_BYTES, Listing, Lookup, Overlap, Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
+    Backlog, Claimed, Commit, Committed, Crashes, Deployment, Erase, Erased, EventRows, Followed,
+    Heads, KeyEvents, KeyRead, LIST_BYTES, Listing, Lookup, Numbers, Overlap, Read, SHARDS, Share,
+    Snapshot, State, Stored, Sweep, Waiting, shard_of,
 };
 use umbel_durable::{Store, StoreError, Which};
 
-use crate::arguments;
-use crate::compat::MetaColumn;
 use crate::postgres::Access;
 use crate::rows::{self, Row};
-use crate::schema::META;
 use crate::sqlite::{self, statements};
-use crate::statement::Argument;
+use crate::statement::{Argument, Sql};
 use crate::store::SqlStore;
+use crate::{arguments, error, queues};
 
 /// Maximum number of receipts that one sweep deletes.
 const SWEEP_RECEIPTS: usize = 2000;
@@ -26,18 +26,12 @@ const SWEEP_RECEIPTS: usize = 2000;
 /// Maximum number of events of each shard that one sweep deletes.
 const SWEEP_EVENTS: usize = 64;
 
-/// The statements of a call for PostgreSQL and for SQLite.
-pub(crate) enum Sql {
-    Query(&'static str, &'static str),
-    Change(&'static str, &'static str),
-}
-
-const CLAIM: Sql = Sql::Change("SELECT * FROM umbel_claim_1($1, $2, $3)", statements::CLAIM);
+const CLAIM: Sql = Sql::Change("SELECT * FROM umbel_claim_2($1, $2, $3)", statements::CLAIM);
 const EVENTS: Sql = Sql::Query("SELECT * FROM umbel_events_1($1, $2, $3, $4)", statements::EVENTS);
 const STATES: Sql = Sql::Query("SELECT * FROM umbel_states_1($1, $2, $3, $4)", statements::STATES);
-const MAIL: Sql = Sql::Query("SELECT * FROM umbel_mail_1($1, $2, $3, $4)", statements::MAIL);
+const MAIL: Sql = Sql::Query("SELECT * FROM umbel_mail_2($1, $2, $3, $4)", statements::MAIL);
 const SWEEP: Sql = Sql::Change("SELECT umbel_sweep_1($1, $2, $3, $4, $5)::text", statements::SWEEP);
-const RETRY: Sql = Sql::Change("SELECT umbel_retry_1($1, $2, $3, $4)::text", statements::RETRY);
+const RETRY: Sql = Sql::Change("SELECT umbel_retry_3($1, $2, $3)::text", statements::RETRY);
 const DISCARD: Sql = Sql::Change("SELECT umbel_discard_1($1, $2, $3)::text", statements::DISCARD);
 const SURVEY: Sql = Sql::Query("SELECT * FROM umbel_survey_1($1, $2)", statements::SURVEY);
 const FOLLOWED: Sql = Sql::Query(
@@ -79,24 +73,25 @@ impl SqlStore {
                 (None, Sql::Query(_, sql)) => sqlite::query(pools.readers(), sql, arguments).await,
                 (None, Sql::Change(_, sql)) => sqlite::change(self.target(), sql, arguments).await,
             };
-            rows.map_err(|why| self.failure(why))
+            rows.map_err(error::without_values)
         })
     }
 
     fn write<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
-        let has_meta = self.has_version(META)
-            && commit.mail.iter().any(|it| MetaColumn::of(&it.mail).is_some());
         match self.postgres() {
             Some(postgres) => Box::pin(async move {
-                let committed =
-                    postgres.commit(self.pools(), commit, self.has_queues(), has_meta).await;
+                let committed = postgres.commit(self.pools(), commit).await;
                 committed.map_err(|why| self.commit_failure(why))
             }),
             None => Box::pin(async move {
-                let committed = sqlite::commit(self.target(), commit, has_meta).await;
+                let committed = sqlite::commit(self.target(), commit).await;
                 committed.map_err(|why| self.commit_failure(why))
             }),
         }
+    }
+
+    fn change(&self, sql: Sql, arguments: Vec<Argument>) -> Stored<'_, ()> {
+        Box::pin(async move { self.call(sql, arguments).await.map(drop) })
     }
 
     /// Makes a call, and decodes each of its rows.
@@ -129,17 +124,13 @@ impl Store for SqlStore {
     fn overlap(&self) -> Overlap {
         match self.postgres() {
             _ if !self.pools().has_own() => Overlap::None,
-            Some(postgres) if self.has_queues() && postgres.overlaps_commits() => Overlap::Commits,
+            Some(postgres) if postgres.overlaps_commits() => Overlap::Commits,
             _ => Overlap::Reads,
         }
     }
 
     fn set_traces(&self, traces: &Arc<dyn Traces>) {
         self.traces().get_or_init(|| traces.clone());
-    }
-
-    fn queues(&self) -> Option<&dyn Queues> {
-        self.has_queues().then_some(self)
     }
 
     fn feed_probe(&self) -> Option<Arc<dyn FeedProbe>> {
@@ -175,7 +166,7 @@ impl Store for SqlStore {
                 Some(postgres) => postgres.read(self.pools(), read).await,
                 None => sqlite::read(self.pools().readers(), read).await,
             };
-            rows::snapshot(read, lists.map_err(|why| self.failure(why))?)
+            rows::snapshot(read, lists.map_err(error::without_values)?)
         })
     }
 
@@ -238,7 +229,7 @@ impl Store for SqlStore {
 
     fn waiting<'a>(&'a self, lookup: &'a Lookup) -> Stored<'a, Vec<i64>> {
         let Lookup { kind, shards, keys, ids, .. } = lookup;
-        if self.has_queues() && !keys.is_empty() {
+        if !keys.is_empty() {
             return self.list(WAITING_BY_KEY, arguments::of_lookup(lookup), Row::head);
         }
         self.list(
@@ -248,13 +239,13 @@ impl Store for SqlStore {
         )
     }
 
-    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
-        let [first, last] = ids(which);
-        self.count(RETRY, vec![kind.into(), first, last, now.into()])
+    fn retry<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        let [first, last] = arguments::of_which(which);
+        self.count(RETRY, vec![kind.into(), first, last])
     }
 
     fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
-        let [first, last] = ids(which);
+        let [first, last] = arguments::of_which(which);
         self.count(DISCARD, vec![kind.into(), first, last])
     }
 
@@ -270,14 +261,95 @@ impl Store for SqlStore {
             row.head().map(|(kind, name, error)| Followed { kind, name, cursor, error })
         })
     }
-}
 
-/// Returns the lowest and the highest id of the chosen dead letters.
-pub(crate) fn ids(which: Which) -> [Argument; 2] {
-    let ids = match which {
-        Which::One(id) => [id, id],
-        Which::All => [i64::MIN, i64::MAX],
-        _ => unreachable!("this crate is released with the one that defines the choices"),
-    };
-    ids.map(Argument::Number)
+    fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
+        Box::pin(self.heads(read, share))
+    }
+
+    fn poll<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
+        self.poll_heads(read, share)
+    }
+
+    fn join_polls(&self) -> Option<Instant> {
+        self.postgres().map(|it| it.polls.join())
+    }
+
+    fn pause<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        self.change(queues::PAUSE, vec![kind.into(), key.into()])
+    }
+
+    fn resume<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        self.change(queues::RESUME, vec![kind.into(), key.into()])
+    }
+
+    fn paused<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<Arc<str>>> {
+        // No key contains NUL, so this is the first text that can follow.
+        let first = after.map_or_else(String::new, |it| format!("{it}\u{1}"));
+        let arguments = vec![kind.into(), Argument::Text(first), limit.into()];
+        self.list(Sql::Query(queues::PAUSED, queues::PAUSED), arguments, |row| {
+            Ok(row.value().into())
+        })
+    }
+
+    fn with_pauses(&self, kinds: Vec<String>) -> Stored<'_, Vec<String>> {
+        self.list(queues::WITH_PAUSES, vec![Argument::list(kinds)], |row| Ok(row.value().into()))
+    }
+
+    fn is_paused<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, bool> {
+        let rows = self
+            .call(Sql::Query(queues::IS_PAUSED, queues::IS_PAUSED), vec![kind.into(), key.into()]);
+        Box::pin(async move { Ok(!rows.await?.is_empty()) })
+    }
+
+    fn mail_of<'a>(
+        &'a self,
+        kind: &'a str,
+        key: &'a str,
+        limit: usize,
+    ) -> Stored<'a, Vec<Waiting>> {
+        let shard = i64::from(shard_of(key));
+        let arguments =
+            vec![kind.into(), shard.into(), key.into(), limit.into(), LIST_BYTES.into()];
+        self.list(queues::MAIL_OF, arguments, |row| row.mail().map(|(_, it)| it))
+    }
+
+    fn erase<'a>(&'a self, erase: &'a Erase) -> Stored<'a, Erased> {
+        self.erase_part(erase)
+    }
+
+    fn purged<'a>(&'a self, kind: &'a str, ranges: &'a [Numbers]) -> Stored<'a, u64> {
+        self.count(queues::PURGED, vec![kind.into(), Argument::list(ranges)])
+    }
+
+    fn reserve<'a>(&'a self, name: &'a str, now: i64, span: i64, wait_max: i64) -> Stored<'a, i64> {
+        let mut arguments = vec![name.into(), span.into(), wait_max.into()];
+        arguments.extend(self.postgres().is_none().then_some(now.into()));
+        Box::pin(async move { rows::first(&self.call(queues::RESERVE, arguments).await?) })
+    }
+
+    fn set_crashes<'a>(&'a self, kind: &'a str, counts: &'a [Crashes]) -> Stored<'a, ()> {
+        let counts = counts.iter().map(|(at, id, crashes)| (at.shard, at.due, at.n, id, crashes));
+        self.change(queues::SET_CRASHES, vec![kind.into(), Argument::list(counts)])
+    }
+
+    fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {
+        self.change(
+            Sql::Change(queues::SET_KEEP_ANSWERS, queues::SET_KEEP_ANSWERS),
+            vec![kind.into(), ms.into()],
+        )
+    }
+
+    fn keep_answers<'a>(&'a self, kind: &'a str) -> Stored<'a, Option<i64>> {
+        let times = self.list(
+            Sql::Query(queues::KEEP_ANSWERS, queues::KEEP_ANSWERS),
+            vec![kind.into()],
+            Row::head,
+        );
+        Box::pin(async move { Ok(times.await?.pop()) })
+    }
 }

@@ -111,6 +111,7 @@ async fn copy_from(
     to: DatabaseUrl,
     options: CopyOptions,
 ) -> Result<Copied, CopyError> {
+    source.upgrade().await?;
     let (mut tables, objects) = source.contents().await?;
     for table in &mut tables {
         if options.new_cluster && SHARED_LOG_TABLES.contains(&table.name.as_str()) {

@@ -13,8 +13,8 @@ pub enum OpenStoreError {
     /// The database was not opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The server has not reported its settings.
-    #[error("cannot read the server's settings: {0}")]
+    /// A query for the settings of the server or of the store has failed.
+    #[error("cannot read the settings of the server and the store: {0}")]
     Settings(#[from] OperationError),
     /// The database has this encoding, in which some keys and values cannot be stored.
     #[error("the database has the encoding {0}; create it with UTF8")]
@@ -36,12 +36,28 @@ pub enum OpenStoreError {
         own = env!("CARGO_PKG_VERSION")
     )]
     NeedsRelease(String),
+    /// The tables need the upgrade to 0.2, and a node of an earlier release runs on them. They were not upgraded.
+    #[error(
+        "a node of Umbel 0.1 runs durable actors on this database, so its tables were not upgraded; back up the \
+         database, stop all old nodes, and then start the new ones"
+    )]
+    OlderNode,
+    /// The tables need a migration, and the role does not own them or the database is read-only. The field is the
+    /// database's reason.
+    #[error(
+        "the tables of durable actors need an upgrade, which this connection may not run ({0}); open the store once \
+         as the owner of its tables, with write access"
+    )]
+    Denied(String),
+    /// An index of the mail is missing, and was not built. The field has the reason and the remedy.
+    #[error("cannot build the indexes of durable actors: {0}")]
+    Indexes(String),
 }
 
-/// The state with which `umbel_commit_1` refuses a former holder. The detail is the shard.
+/// The state with which a commit refuses a former holder. The detail is the shard.
 const FENCED: &str = "UM001";
 
-/// The state with which `umbel_change_1` reports locked rows. The detail is the list of their keys.
+/// The state with which a commit reports locked rows. The detail is the list of their keys.
 const LOCKED: &str = "UM002";
 
 /// The state after a wait for a lock has timed out.
@@ -57,6 +73,27 @@ const OF_THE_SERVER: [&str; 21] = [
     "03", "0A", "0B", "0L", "0P", "24", "25", "26", "28", "2B", "2D", "34", "3B", "3D", "3F", "40",
     "42", "53", "55", "57", "72",
 ];
+
+/// The state of a missing right.
+const DENIED: &str = "42501";
+
+/// The state of a read-only server, and `SQLITE_READONLY`.
+const READ_ONLY: [&str; 2] = ["25006", "8"];
+
+/// Classifies the error of a migration. One about the rights on the history has its own advice.
+pub(crate) fn of_migration(why: MigrateError) -> OpenStoreError {
+    match why {
+        MigrateError::Failed { why, .. } if has_code(&why, &[DENIED]) => {
+            OpenStoreError::Denied(why.to_string())
+        }
+        MigrateError::Failed { why, .. } | MigrateError::Bookkeeping { why, .. }
+            if has_code(&why, &READ_ONLY) =>
+        {
+            OpenStoreError::Denied(why.to_string())
+        }
+        why => OpenStoreError::Migrate(why),
+    }
+}
 
 /// Classifies the error of a statement that was sent to PostgreSQL, and that commits by itself.
 pub(crate) fn of_postgres(why: &Error) -> StoreError {
@@ -100,11 +137,6 @@ pub(crate) fn is_conflict(why: &Error) -> bool {
 
 pub(crate) fn is_deadlock(why: &Error) -> bool {
     has_code(why, &["40P01"])
-}
-
-/// Returns whether PostgreSQL lacks a function, or the role may not call it.
-pub(crate) fn lacks_function(why: &Error, name: &str) -> bool {
-    has_code(why, &["42883", "42501"]) && why.to_string().contains(name)
 }
 
 /// Returns whether SQLite has waited in vain for the lock of its file: `SQLITE_BUSY`.

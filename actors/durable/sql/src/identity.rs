@@ -4,18 +4,15 @@ use std::hash::{BuildHasher, RandomState};
 
 use umbel_database::{Database, OperationError};
 
-use crate::schema::{IDENTITY, STEPS, texts};
+use crate::rows::texts;
 
 /// Returns no row for a new database. One that has had actors without an identity has 0, so its turns keep their ids.
 const READ: &str =
     "SELECT CAST(coalesce(max(identity), 0) AS TEXT) FROM umbel_identity WHERE version = 1
     HAVING count(*) > 0 OR EXISTS (SELECT 1 FROM umbel_shard) OR EXISTS (SELECT 1 FROM umbel_mail)";
 
-/// Returns the identity of a database, and gives a new database one first. Returns 0 while its table is missing.
+/// Returns the identity of a database, and gives a new database one first.
 pub(crate) async fn of(database: &Database) -> Result<i64, OperationError> {
-    if !STEPS.has_step(database, IDENTITY).await? {
-        return Ok(0);
-    }
     let mut stored = texts(database, READ.into()).await?;
     if stored.is_empty() {
         // A simulation cannot repeat the database's own random numbers.

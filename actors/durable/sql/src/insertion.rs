@@ -1,26 +1,23 @@
 //! The statement that stores a message in a transaction of the program.
-//!
-//! It uses no addition to the schema. A restore can remove one at any time, and the store cannot repeat a statement that
-//! has aborted the program's transaction.
 
 use std::hash::{BuildHasher, RandomState};
 
 use futures_util::future::BoxFuture;
 use umbel_database::sqlx::{self, AnyConnection, Executor, PgConnection};
 use umbel_durable::Letter;
-use umbel_durable::store::{Posted, shard_of};
+use umbel_durable::store::{Meta, Posted, shard_of};
 
 use crate::statement::Argument;
 use crate::store::SqlStore;
 
 /// The store has no system, so the database supplies the time.
 const ON_SQLITE: &str = "
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, $3, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $4, $5)";
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, meta, layout)
+    VALUES ($1, $2, 0, $3, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $4, $5, nullif($6, '{}'), 3)";
 
 const ON_POSTGRES: &str = "
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, $3, extract(epoch FROM clock_timestamp()) * 1000, 0, $4, $5::json)";
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, meta, layout)
+    VALUES ($1, $2, 0, $3, extract(epoch FROM clock_timestamp()) * 1000, 0, $4, $5::json, nullif($6, '{}')::json, 3)";
 
 impl SqlStore {
     /// Stores a message on a connection to the store's database, so that it commits with the caller's
@@ -63,10 +60,25 @@ pub(crate) struct Insertion {
 }
 
 impl Insertion {
-    pub(crate) fn new(store: &SqlStore, kind: &str, id: i64, key: &str, message: &str) -> Self {
+    pub(crate) fn new(
+        store: &SqlStore,
+        kind: &str,
+        id: i64,
+        key: &str,
+        message: &str,
+        meta: &Meta,
+    ) -> Self {
         let sql = if store.postgres().is_some() { ON_POSTGRES } else { ON_SQLITE };
         let shard = i64::from(shard_of(key));
-        let arguments = vec![kind.into(), shard.into(), id.into(), key.into(), message.into()];
+        let meta = serde_json::to_string(meta).expect("texts and numbers can be written as JSON");
+        let arguments = vec![
+            kind.into(),
+            shard.into(),
+            id.into(),
+            key.into(),
+            message.into(),
+            Argument::Text(meta),
+        ];
         Self { store: store.clone(), sql, arguments }
     }
 
@@ -76,7 +88,7 @@ impl Insertion {
         let id = RandomState::new().hash_one(()).cast_signed() & !1;
         let posted = letter.traced(store.traces().get()).into_posted(id, 0);
         let Posted { kind, mail } = posted.map_err(|why| sqlx::Error::Encode(why.into()))?;
-        Ok(Self::new(store, kind, id, &mail.key, &mail.message))
+        Ok(Self::new(store, kind, id, &mail.key, &mail.message, &mail.meta))
     }
 
     pub(crate) async fn run(self, connection: &mut AnyConnection) -> Result<(), sqlx::Error> {

@@ -28,7 +28,7 @@ impl SqlStore {
             Some(postgres) => self.key_rows_of_postgres(postgres, read).await,
             None => self.key_rows_of_sqlite(read).await,
         };
-        let rows = rows.map_err(|why| self.failure(why))?;
+        let rows = rows.map_err(error::without_values)?;
         let (head, lowest, _): Head = rows::first(&rows)?;
         let shard = shard_of(&read.key);
         let event = |row: &Row| {

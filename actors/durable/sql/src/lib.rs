@@ -13,19 +13,19 @@
 //! # Invariants
 //! - The store keeps no state in a session of the database, so a paused node holds no lock.
 //! - The store enforces the deadline of `Database::run` by itself, so that each call takes one round trip.
-//! - A new stored fact gets a step in `schema`.
+//! - A store migrates when it opens. Only `migrate` knows earlier tables and rows, and all other code assumes one schema.
 
-mod additions;
 mod arguments;
 mod calls;
-mod compat;
 mod copy;
 mod error;
 mod identity;
+mod indexes;
 mod insertion;
 mod key_events;
 mod lease;
 mod lock;
+mod migrate;
 mod native;
 mod pools;
 mod postgres;
@@ -34,7 +34,6 @@ mod publications;
 mod queues;
 mod retirement;
 mod rows;
-mod schema;
 mod search;
 mod sqlite;
 mod statement;

@@ -1,6 +1,8 @@
 //! The lock that keeps two processes from claiming the shards of one SQLite file in turns.
 
+use std::ffi::OsString;
 use std::fs::{File, TryLockError};
+use std::io;
 use std::path::Path;
 
 use umbel_durable::store::Deployment;
@@ -16,8 +18,7 @@ impl Lock {
     pub(crate) fn take(database: &Path, deployment: Deployment) -> Result<Self, String> {
         let shown = database.display();
         let failed = |why| format!("cannot lock {shown}: {why}");
-        let mut path = database.canonicalize().map_err(failed)?.into_os_string();
-        path.push("-lock");
+        let path = path_of(database).map_err(failed)?;
         let file = File::options().append(true).create(true).open(path).map_err(failed)?;
         match if deployment == Deployment::Alone { file.try_lock() } else { file.try_lock_shared() }
         {
@@ -28,6 +29,18 @@ impl Lock {
             )),
         }
     }
+
+    /// Returns whether any process or store has the lock. It creates no file.
+    pub(crate) fn is_taken(database: &Path) -> bool {
+        let Ok(file) = path_of(database).and_then(File::open) else { return false };
+        match file.try_lock() {
+            Ok(()) => {
+                drop(Self(file));
+                false
+            }
+            Err(why) => matches!(why, TryLockError::WouldBlock),
+        }
+    }
 }
 
 impl Drop for Lock {
@@ -35,4 +48,10 @@ impl Drop for Lock {
         // A child process that is just starting has a copy of the handle, so closing it is not enough.
         let _ = self.0.unlock();
     }
+}
+
+fn path_of(database: &Path) -> io::Result<OsString> {
+    let mut path = database.canonicalize()?.into_os_string();
+    path.push("-lock");
+    Ok(path)
 }

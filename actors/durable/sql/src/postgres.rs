@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use umbel_database::__private::migrate_own;
-use umbel_database::sqlx::{self, AssertSqlSafe, Executor, Row as _};
-use umbel_database::{Database, Migration};
+use umbel_database::Database;
+use umbel_database::sqlx::{AssertSqlSafe, Executor, Row as _};
 use umbel_durable::StoreError;
 use umbel_durable::store::{Commit, Committed, Read, Snapshot};
 
@@ -29,14 +28,6 @@ use crate::search::{Found, Search};
 use crate::statement::{Argument, Route, Statement};
 use crate::{arguments, error};
 
-pub(crate) const SCHEMA: &str = include_str!("postgres/1.sql");
-
-/// The name of `umbel_commit_2` in the table `umbel_migrations`. The store and its queues also work without it.
-const MODULE: &str = "umbel-durable-commits";
-
-const MIGRATIONS: &[Migration] =
-    &[Migration::new(1, "packed values", include_str!("postgres/commits-1.sql"))];
-
 /// Returns the encoding, and the source of a setting that the driver sends when it connects. PgBouncer
 /// drops that setting, so the source is `client` only if no pooler shares the connection.
 ///
@@ -47,39 +38,28 @@ const PROBE: &str = "SELECT current_setting('server_encoding'), source,
         current_setting('synchronous_commit') = 'local' AND current_setting('synchronous_standby_names') <> ''
     FROM pg_catalog.pg_settings WHERE name = 'extra_float_digits'";
 
-/// The settings of the functions in `postgres/1.sql`. They end with the request, also behind a pooler.
+/// The settings of the functions in `postgres/functions-3.sql`. They end with the request, also behind a pooler.
 pub(crate) const SETTINGS: &str =
     "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;
     SET LOCAL enable_sort = off; SET LOCAL jit = off; SET LOCAL lock_timeout = 10000;";
 
-const COMMIT: &str = "SELECT umbel_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)::text";
+const COMMIT: &str =
+    "SELECT umbel_commit_4($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12 <> 0)::text";
 
-const COMMIT_PACKED: &str =
-    "SELECT umbel_commit_2($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12 <> 0)::text";
-
-const COMMIT_WITH_META: &str =
-    "SELECT umbel_commit_3($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12 <> 0)::text";
-
-const READ: &str = "SELECT * FROM umbel_read_1($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+const READ: &str = "SELECT * FROM umbel_read_2($1, $2, $3, $4, $5, $7, $9)";
 
 /// Confirms the read of a single caller, for a fraction of the work of a function. The range makes the planner choose
 /// the index also for a small table. Only `operation_within` ends its wait for a lock of the whole table.
 const STAMP: &str = "SELECT CASE WHEN shard = $2 THEN stamp::text ELSE 'null' END
     FROM umbel_shard WHERE kind = $1 AND shard >= $2 ORDER BY shard LIMIT 1";
 
-/// Writes the shards, then the existing rows, and then the new ones. Only the second part has a short wait for locks.
-const COMMIT_IN_PARTS: &str = "SELECT (CASE
-    WHEN umbel_commit_1($1, $2, $3, '[]', '[]', '[]', '[]', '[]', '[]', '[]') THEN true
-    WHEN umbel_change_1($1, $4, $5, $6, $7, $12 <> 0) THEN true
-    ELSE umbel_commit_1($1, $2, '[]', '[]', '[]', '[]', '[]', $8, $9, $10) END)::text";
-
 /// Writes a receipt again, and so waits until its first commit is on a synchronous standby.
 const CONFIRM: &str = "UPDATE umbel_receipt SET digest = digest
     WHERE (key, id, kind || '') = ($2, $3, $1) RETURNING umbel_flush_1()";
 
 /// The mail follows the row about the shards. Both functions read from the statement's snapshot.
-const READ_QUEUES: &str = "SELECT * FROM umbel_read_1($1, $2, $3, $4, $5, '[]', $7, 0, $9) UNION ALL
-    SELECT * FROM umbel_queues_1($1, $5, $6, $7, greatest($8, 1), $9, $10, $11, $12 <> 0, $13::jsonb, $14)";
+const READ_QUEUES: &str = "SELECT * FROM umbel_read_2($1, $2, $3, $4, $5, $7, $9) UNION ALL
+    SELECT * FROM umbel_queues_2($1, $5, $6, $7, greatest($8, 1), $9, $10, $11, $12 <> 0, $13::jsonb, $14)";
 
 const WRITABLE: &str = include_str!("postgres/writable.sql");
 
@@ -93,16 +73,11 @@ const CHECK_FOR: Duration = Duration::from_secs(10);
 /// index can make commits wait for each other.
 const SERIAL_COMMITS: u64 = 10_000;
 
-/// The time after which the store tries `umbel_commit_2` again, if it could not call it.
-const ESCAPE_FOR: Duration = Duration::from_secs(300);
-
 /// A PostgreSQL database.
 pub(crate) struct Postgres {
     pub(crate) route: Route,
     pub(crate) polls: Polls,
     connections: Connections,
-    /// The time until which commits do without `umbel_commit_2`.
-    escapes_until: Mutex<Option<Instant>>,
     /// The number of commits until kinds may again make several at a time.
     serial_commits: AtomicU64,
     /// The time at which each kind has last met a locked row.
@@ -144,18 +119,9 @@ impl Postgres {
             route,
             polls: Polls::new(),
             connections: Connections::new(database),
-            escapes_until: Mutex::default(),
             serial_commits: 0.into(),
             locked_at: Mutex::default(),
         }
-    }
-
-    fn escape_values(&self, why: &sqlx::Error) {
-        *self.escapes_until.lock() = Some(Instant::now() + ESCAPE_FOR);
-        tracing::warn!(
-            "durable actors commit more slowly ({why}); open the store once as the owner of its tables, and grant \
-             this role the use of umbel_commit_2"
-        );
     }
 
     /// Returns whether a kind should start a commit beside another one.
@@ -200,17 +166,8 @@ impl Postgres {
         &self,
         pools: &Pools,
         commit: &Commit,
-        has_queues: bool,
-        has_meta: bool,
     ) -> Result<Committed, StoreError> {
-        let rows = if has_queues {
-            self.commit_in_parts(pools, commit, has_meta).await
-        } else {
-            let statement =
-                self.route.statement(COMMIT, arguments::of_commit(commit, Values::Escaped));
-            let rows = self.connections.send(pools, Access::of(commit), statement).await?;
-            rows.map_err(|why| error::of_postgres_commit(&why))
-        };
+        let rows = self.try_commit(pools, commit).await;
         // Without shards, a rejected receipt is the only sign of a repetition. The first one has the answer.
         if let (Err(StoreError::Rejected(_) | StoreError::NotUnique(_)), [], [it, ..]) =
             (&rows, &*commit.shards, &*commit.receipts)
@@ -228,12 +185,7 @@ impl Postgres {
 
     /// Commits with a short wait for rows. If that times out, a second try names the locked keys. It waits as long as
     /// ever for any other lock, such as one that a trigger takes.
-    async fn commit_in_parts(
-        &self,
-        pools: &Pools,
-        commit: &Commit,
-        has_meta: bool,
-    ) -> Result<Vec<Row>, StoreError> {
+    async fn try_commit(&self, pools: &Pools, commit: &Commit) -> Result<Vec<Row>, StoreError> {
         let begun = Instant::now();
         let mut checks =
             self.locked_at.lock().get(commit.kind).is_some_and(|it| begun < *it + CHECK_FOR);
@@ -241,24 +193,15 @@ impl Postgres {
         let mut has_waited = false;
         let mut has_conflicted = false;
         let why = loop {
-            let packs = self.escapes_until.lock().is_none_or(|it| it <= begun);
-            let (sql, values) = if packs {
-                (if has_meta { COMMIT_WITH_META } else { COMMIT_PACKED }, Values::Packed)
-            } else {
-                (COMMIT_IN_PARTS, Values::Escaped)
-            };
-            let mut arguments = arguments::of_commit(commit, values);
+            let mut arguments = arguments::of_commit(commit, Values::Packed);
             arguments.push(i64::from(checks).into());
-            let statement = self.route.statement(sql, arguments);
+            let statement = self.route.statement(COMMIT, arguments);
             match self.connections.send(pools, Access::of(commit), statement).await? {
                 Ok(rows) => {
                     if has_waited {
                         self.serial_commits.fetch_max(SERIAL_COMMITS, Relaxed);
                     }
                     return Ok(rows);
-                }
-                Err(why) if packs && error::lacks_function(&why, "umbel_commit_2") => {
-                    self.escape_values(&why);
                 }
                 Err(why)
                     if !checks && error::is_lock_timeout(&why) && begun.elapsed() < LOCK_WITHIN =>
@@ -316,23 +259,15 @@ impl Postgres {
         let mut rows =
             self.call(pools, Access::Read, READ_QUEUES, arguments::of_search(search)).await?;
         let (paused, stops) = rows::first(rows.pop().as_slice())?;
-        let [states, receipts, _, mut shards] = lists(rows);
-        let mail = shards.split_off(shards.len().min(1));
-        Ok(Found { lists: [states, receipts, mail, shards], paused, stops })
+        Ok(Found { lists: lists(rows), paused, stops })
     }
 }
 
-/// Adds `umbel_commit_2` if the role may do so.
-pub(crate) async fn upgrade(database: &Database) {
-    if let Err(why) = migrate_own(database, MODULE, MIGRATIONS).await {
-        tracing::warn!(
-            "cannot add umbel_commit_2, so durable actors may commit more slowly: {why}; open the store once as the \
-             owner of its tables, with write access"
-        );
-    }
-}
-
+/// Divides the rows of a read. Its mail follows the row about the shards.
 fn lists(rows: Vec<Row>) -> Lists {
     let mut rows = rows.into_iter();
-    std::array::from_fn(|_| rows.by_ref().take_while(|it| !it.is_separator()).collect())
+    let [states, receipts, mut shards]: [Vec<Row>; 3] =
+        std::array::from_fn(|_| rows.by_ref().take_while(|it| !it.is_separator()).collect());
+    let mail = shards.split_off(shards.len().min(1));
+    [states, receipts, mail, shards]
 }

@@ -20,9 +20,8 @@ use umbel_durable::{Cursor, Durable, EventsError, Failure, KEY_BYTES_MAX, Page, 
 
 use self::place::EventPlace;
 use self::target::{Native, Target};
-use crate::calls::Sql;
 use crate::error;
-use crate::statement::Argument;
+use crate::statement::{Argument, Sql};
 use crate::store::SqlStore;
 
 /// The pause of a projection that has seen all events.

@@ -15,9 +15,8 @@ use umbel_durable::store::{NEVER, SHARDS};
 use umbel_durable::{Cursor, StoreError};
 
 use self::statements as sql;
-use crate::calls::Sql;
 use crate::rows::Row;
-use crate::statement::Argument;
+use crate::statement::{Argument, Sql};
 use crate::store::SqlStore;
 
 /// The kind of the receipts whose events must be erased. Their `until` is the time of the next search.

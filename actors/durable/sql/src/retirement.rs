@@ -12,9 +12,8 @@ use umbel_derive::DebugAsDisplay;
 use umbel_durable::store::{SHARDS, shards};
 use umbel_durable::{Store, StoreError};
 
-use crate::calls::Sql;
 use crate::error;
-use crate::statement::Argument;
+use crate::statement::{Argument, Sql};
 use crate::store::SqlStore;
 
 /// The time in which a running process shows itself. The longest pause of a projection is half of it.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
-use umbel_database::sqlx::Row as _;
 use umbel_database::sqlx::any::AnyRow;
+use umbel_database::sqlx::{AssertSqlSafe, Executor, Row as _};
+use umbel_database::{Database, OperationError};
 use umbel_durable::store::{
-    EventRow, EventRows, LIST_BYTES, Mail, Mailbox, Read, Receipt, SHARDS, Snapshot, State,
+    EventRow, EventRows, LIST_BYTES, Mail, Mailbox, Meta, Read, Receipt, SHARDS, Snapshot, State,
     StoreError, Waiting,
 };
 
@@ -16,8 +17,8 @@ pub(crate) struct Row(pub(crate) AnyRow);
 /// The rows of a read: the states, the receipts, the mail, and one row about the shards.
 pub(crate) type Lists = [Vec<Row>; 4];
 
-type MailHead =
-    (u8, i64, i64, i64, i64, i64, String, Option<String>, Option<String>, Option<String>);
+type MailHead = (u8, i64, i64, i64, i64, i64, String, Text, Text, Text, Text);
+type Text = Option<String>;
 
 impl Row {
     pub(crate) fn head<T: DeserializeOwned>(&self) -> Result<T, StoreError> {
@@ -49,14 +50,28 @@ impl Row {
 
     /// Returns mail with its shard.
     pub(crate) fn mail(&self) -> Result<(u8, Waiting), StoreError> {
-        let (shard, due, n, id, sent, attempts, key, name, repeat, error): MailHead =
+        let (shard, due, n, id, sent, attempts, key, name, repeat, error, meta): MailHead =
             self.head()?;
         let [name, repeat, error] = [name, repeat, error].map(|it| it.map(Arc::from));
         let (key, message, attempts) =
             (key.into(), self.value().into(), attempts.try_into().unwrap_or(0));
-        let mail = Mail { id, key, message, name, repeat, sent, due, attempts, error };
+        // A wrong edit by hand costs these facts, and not the whole list.
+        let meta = meta.and_then(|it| serde_json::from_str::<Meta>(&it).ok()).unwrap_or_default();
+        let mail = Mail { id, key, message, name, repeat, sent, due, attempts, error, meta };
         Ok((shard, Waiting { n, mail }))
     }
+}
+
+/// Returns the first column of a query. It is not prepared, so it passes any pooler.
+pub(crate) async fn texts(
+    database: &Database,
+    query: String,
+) -> Result<Vec<String>, OperationError> {
+    let texts = database.run(async move |connection| {
+        let rows = connection.fetch_all(AssertSqlSafe(query)).await?;
+        rows.iter().map(|row| row.try_get(0)).collect()
+    });
+    texts.await
 }
 
 /// Returns the head of the first row.

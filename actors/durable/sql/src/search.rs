@@ -10,8 +10,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use umbel_durable::__private::Share;
-use umbel_durable::store::Read;
+use umbel_durable::store::{Read, Share};
 
 use crate::rows::Lists;
 

@@ -24,8 +24,6 @@ use crate::rows::{Lists, Row};
 use crate::statement::Argument;
 use crate::{arguments, error};
 
-pub(crate) const SCHEMA: &str = include_str!("sqlite/1.sql");
-
 /// The database of a write.
 pub(crate) struct Target<'a> {
     pub(crate) pool: &'a Pool,
@@ -61,11 +59,7 @@ pub(crate) async fn change(
     drive(target, rows).await?.map_err(|it| error::of_sqlite(it.why))
 }
 
-pub(crate) async fn commit(
-    target: Target<'_>,
-    commit: &Commit,
-    has_meta: bool,
-) -> Result<Committed, StoreError> {
+pub(crate) async fn commit(target: Target<'_>, commit: &Commit) -> Result<Committed, StoreError> {
     let forgets = |by_name| commit.forgotten.iter().any(|it| it.name.is_some() == by_name);
     let parts = [
         (sql::CHECK_SHARDS, true),
@@ -74,7 +68,7 @@ pub(crate) async fn commit(
         (sql::FORGET, forgets(true)),
         (sql::DELETE, forgets(false)),
         (sql::WRITE_STATES, !commit.states.is_empty()),
-        (if has_meta { sql::POST_WITH_META } else { sql::POST }, !commit.mail.is_empty()),
+        (sql::POST, !commit.mail.is_empty()),
         (sql::WRITE_RECEIPTS, !commit.receipts.is_empty()),
         (sql::WRITE_EVENTS, !commit.events.is_empty()),
     ];
@@ -128,6 +122,6 @@ async fn drive<T: Send + 'static>(
 }
 
 pub(crate) async fn read(pool: &Pool, read: &Read) -> Result<Lists, StoreError> {
-    let lists = pool.run(async move |connection| lists(connection, read, None).await);
+    let lists = pool.run(async move |connection| lists(connection, read, Vec::new()).await);
     lists.await.map_err(error::of_sqlite)
 }

@@ -16,6 +16,12 @@ pub(crate) enum Argument {
     Bytes(String),
 }
 
+/// The statements of a call for PostgreSQL and for SQLite.
+pub(crate) enum Sql {
+    Query(&'static str, &'static str),
+    Change(&'static str, &'static str),
+}
+
 /// The way in which statements reach a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {

@@ -9,40 +9,23 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use umbel_actors::__private::simulation::{Tables, database_probe, is_simulated};
 use umbel_actors::Traces;
-use umbel_database::__private::migrate_own;
-use umbel_database::{Database, DatabaseKind, Migration};
+use umbel_database::{Database, DatabaseKind};
 use umbel_durable::__private::{DatabaseProbe, FeedProbe};
 use umbel_durable::store::{Deployment, Read};
 use umbel_durable::{Store, StoreError};
 
-use crate::additions::Additions;
 use crate::arguments::Values;
-use crate::error::{self, OpenStoreError};
-use crate::identity;
+use crate::error::OpenStoreError;
+use crate::indexes::{self, EventIndexing};
 use crate::lock::Lock;
 use crate::pools::Pools;
 use crate::postgres::{self, Postgres};
-use crate::schema;
 use crate::search::Searches;
-use crate::sqlite;
 use crate::statement::Route;
-
-/// The name of the store in the table `umbel_migrations`.
-const MODULE: &str = "umbel-durable";
+use crate::{identity, migrate, sqlite};
 
 /// The connections of a shared log. The second one serves while the pool checks the first.
 const DEDICATED_CONNECTIONS: u32 = 2;
-
-/// Each release refuses a migration here that it does not know. Additions go to [`schema::STEPS`].
-const MIGRATIONS: &[Migration] = &[
-    Migration::new(1, "durable actors", sqlite::SCHEMA).on_postgres(postgres::SCHEMA),
-    Migration::new(
-        2,
-        "followed projections",
-        "ALTER TABLE umbel_cursor ADD COLUMN followed INTEGER NOT NULL DEFAULT 0;
-ALTER TABLE umbel_cursor ADD COLUMN error TEXT;",
-    ),
-];
 
 /// The store of durable actors in SQLite or PostgreSQL. Cheap to clone.
 ///
@@ -80,8 +63,7 @@ pub struct SqlStore(Arc<Inner>);
 
 struct Inner {
     pools: Pools,
-    /// `None` in the store of a shared log, which has no mail.
-    additions: Option<Additions>,
+    event_indexing: EventIndexing,
     identity: i64,
     searches: Searches,
     probe: Option<Arc<dyn DatabaseProbe>>,
@@ -95,8 +77,8 @@ struct Inner {
 }
 
 impl SqlStore {
-    /// Opens the database at a [URL](umbel_database::DatabaseUrl), and creates the store's tables if they
-    /// are missing. Several nodes may do so at the same time.
+    /// Opens the database at a [URL](umbel_database::DatabaseUrl), and creates or upgrades the store's tables.
+    /// Several nodes may do so at the same time. It waits for the indexes of those tables.
     ///
     /// # Errors
     /// Returns an [`OpenStoreError`].
@@ -122,20 +104,13 @@ impl SqlStore {
                 DatabaseKind::Postgres => Some(Postgres::new(&database).await?),
                 _ => None,
             };
-            let migrated = migrate_own(&database, MODULE, MIGRATIONS).await?;
-            schema::check_release(&database).await?;
-            if let Some(&version) = migrated.ahead.last() {
-                return Err(OpenStoreError::Newer(version));
-            }
+            migrate::run(&database).await?;
+            indexes::index_mail(&database).await?;
             let mut values = Values::Escaped;
             match &postgres {
-                Some(_) => {
-                    postgres::upgrade(&database).await;
-                    postgres::sequence::mend(&database).await;
-                }
+                Some(_) => postgres::sequence::mend(&database).await,
                 None => values = sqlite::values(&database).await?,
             }
-            let additions = Some(Additions::open(&database).await?);
             let identity = identity::of(&database).await?;
             let probe = database_probe(&match database.url().path() {
                 _ if postgres.is_some() => Tables::Schema(database.schema()),
@@ -145,7 +120,7 @@ impl SqlStore {
             let store = Self(Arc::new(Inner {
                 probe: probe.and_then(|it| it.downcast_ref().cloned()),
                 pools: Pools::new(database),
-                additions,
+                event_indexing: EventIndexing::default(),
                 identity,
                 searches: Searches::default(),
                 traces: OnceLock::new(),
@@ -173,8 +148,7 @@ impl SqlStore {
     /// The error names no index. If a state has several unique values, query `umbel_state` for the one that is taken.
     /// On SQLite, a violation in a trigger of `umbel_state` also counts.
     ///
-    /// The store of the actor's holder decides, so use this on every node. Upgrade all nodes from release 0.1.1
-    /// first. A caller on that release cannot decode the error, and takes the outcome for unknown.
+    /// The store of the actor's holder decides, so use this on every node.
     #[must_use]
     pub fn report_unique_violations(self) -> Self {
         self.0.reports_unique_violations.store(true, Relaxed);
@@ -200,7 +174,7 @@ impl SqlStore {
         let postgres = self.postgres().map(|it| Postgres::by(it.route, &database));
         Some(Self(Arc::new(Inner {
             pools: Pools::only(database),
-            additions: None,
+            event_indexing: EventIndexing::default(),
             identity: self.0.identity,
             probe: self.0.probe.clone(),
             searches: Searches::default(),
@@ -236,45 +210,13 @@ impl SqlStore {
         &self.0.searches
     }
 
-    pub(crate) fn has_queues(&self) -> bool {
-        self.0.additions.as_ref().is_some_and(Additions::has_queues)
-    }
-
-    /// Returns whether this store can use the [steps](schema::STEPS) up to a version. A dedicated store uses none.
-    pub(crate) fn has_version(&self, version: u32) -> bool {
-        self.0.additions.as_ref().is_some_and(|it| it.version() >= version)
-    }
-
-    /// Checks the additions after a statement that needs one has failed. A restore can remove them.
-    pub(crate) fn check_additions(&self) {
-        if let Some(additions) = &self.0.additions {
-            additions.start();
-        }
-    }
-
     /// Adds the index of events by their key in the background.
     pub(crate) fn index_events(&self) {
-        if let Some(additions) = &self.0.additions {
-            additions.index_events();
-        }
-    }
-
-    /// Checks the additions if an error suggests that one is missing.
-    pub(crate) fn check_after(&self, why: &StoreError) {
-        if let Some(additions) = &self.0.additions {
-            additions.check_after(why);
-        }
-    }
-
-    /// Handles the error of a call that is no commit.
-    pub(crate) fn failure(&self, why: StoreError) -> StoreError {
-        self.check_after(&why);
-        error::without_values(why)
+        self.0.event_indexing.start(self.database());
     }
 
     /// Handles the error of a commit.
     pub(crate) fn commit_failure(&self, why: StoreError) -> StoreError {
-        self.check_after(&why);
         match why {
             StoreError::NotUnique(why) if !self.0.reports_unique_violations.load(Relaxed) => {
                 StoreError::Rejected(why)

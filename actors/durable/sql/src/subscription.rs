@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use umbel_database::sqlx::{self, AnyConnection, Executor};
 use umbel_durable::StoreError;
-use umbel_durable::store::SHARDS;
+use umbel_durable::store::{Meta, SHARDS};
 
-use crate::calls::Sql;
 use crate::insertion::Insertion;
-use crate::statement::Argument;
+use crate::statement::{Argument, Sql};
 use crate::store::SqlStore;
 
 /// The least time for which a receipt is kept. A former holder may still run its attempt after the mail was deleted.
@@ -89,7 +88,8 @@ impl Subscription {
         key: &str,
         message: &str,
     ) -> Result<(), sqlx::Error> {
-        Insertion::new(&self.store, self.kind, id, key, message).run(connection).await
+        let insertion = Insertion::new(&self.store, self.kind, id, key, message, &Meta::default());
+        insertion.run(connection).await
     }
 
     /// Writes the receipt of a message in the caller's transaction. Returns `false` if another one has committed it.

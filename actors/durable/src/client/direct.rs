@@ -22,17 +22,13 @@ const CHECK_WITHIN: Duration = Duration::from_secs(2);
 impl Client {
     /// Lets the cluster find out whether the holders would see a tell in this node's store.
     pub(crate) fn compare_store(&self) {
-        if let Some(cluster) = &self.shared.cluster
-            && self.shared.store.queues().is_some()
-        {
+        if let Some(cluster) = &self.shared.cluster {
             cluster.compare_store(self.kind, self.shared.store.clone());
         }
     }
 
-    /// Stores a tell. Returns `None` if this node's store cannot take it, or may not be that of the holders.
+    /// Stores a tell. Returns `None` if this node's store may not be that of the holders.
     pub(super) async fn insert(&self, request: &Request, within: Duration) -> Option<Outcome> {
-        // The store of a user may not expect a commit without shards.
-        self.shared.store.queues()?;
         let until = Instant::now() + within;
         if let Some(cluster) = &self.shared.cluster {
             // A node that only calls can have any store. One in which no holder has claimed the shard is not theirs.
@@ -157,7 +153,7 @@ impl Client {
     async fn keep_answers(&self) -> Result<i64, StoreError> {
         let own = self.shared.keep_answers.lock().get(self.kind).copied();
         let known = match own {
-            None => self.shared.queues().keep_answers(self.kind).await?,
+            None => self.shared.store.keep_answers(self.kind).await?,
             own => own,
         };
         Ok(known.unwrap_or_else(|| millis(Options::new().keep_answers)))

@@ -38,7 +38,7 @@ impl Letter {
     #[doc(hidden)]
     pub fn traced(mut self, traces: Option<&Arc<dyn Traces>>) -> Self {
         if let Ok(posted) = &mut self.0 {
-            posted.mail.set_trace(traces.and_then(|it| it.current()).as_ref());
+            posted.mail.meta.trace = traces.and_then(|it| it.current()).map(Arc::new);
         }
         self
     }

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use super::{Durable, Failure};
+use crate::buffered::unmarked;
 use crate::engine::{Change, Start};
 use crate::hot::Hot;
 use crate::json::{self, Decoded, StateType, Unknown};
@@ -85,9 +86,7 @@ pub(crate) fn change(
     let before = start.state;
     let mut state = actor.encode(unknown)?;
     let is_same = match &before {
-        Some(before) => {
-            before.format == state.format && json::unmarked(&before.json) == &*state.json
-        }
+        Some(before) => before.format == state.format && unmarked(&before.json) == &*state.json,
         None if actor.stores_default() => false,
         None => actor.encode_default(unknown).is_ok_and(|it| it == state),
     };

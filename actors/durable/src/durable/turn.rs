@@ -162,7 +162,8 @@ impl<A: Durable> Turn<A> {
     /// The receiver needs the same database. Otherwise the message waits in this one, and the node logs an error.
     pub fn send(&mut self, letter: impl Into<Letter>) {
         if let Some(mut posted) = self.record.accept(letter.into().0, |it| it.mail.message.len()) {
-            posted.mail.set_trace(self.system().traces().and_then(|it| it.current()).as_ref());
+            let trace = self.system().traces().and_then(|it| it.current());
+            posted.mail.meta.trace = trace.map(Arc::new);
             self.record.effects.mail.push(posted);
         }
     }

@@ -7,7 +7,7 @@ use super::batch::Done;
 use crate::ids;
 use crate::limits::millis;
 use crate::probe::Safeguard;
-use crate::store::{Mail, NEVER, Posted};
+use crate::store::{Mail, Meta, NEVER, Posted};
 use crate::when::next_tick;
 
 /// Minimum time of a postponement. Another system may ask for a retry in no time, again and again.
@@ -58,7 +58,9 @@ impl Engine {
                 &format!("the next tick comes before a retry in {delay:?}"),
             );
         }
-        self.replace(done, Mail { due, sent: mail.due_at(), ..mail.clone() }.postponed(delay));
+        let error = Some(format!("postponed for {delay:?}").into());
+        let meta = Meta { is_postponed: true, ..mail.meta.renewed() };
+        self.replace(done, Mail { due, sent: mail.due_at(), error, meta, ..mail.clone() });
     }
 
     /// Replaces a refused tick by the next one, which keeps the reason. Other refused mail becomes a dead letter,
@@ -70,7 +72,7 @@ impl Engine {
         };
         let refused = Mail { due: tick.mail.due, ..failed(mail, why) };
         if !self.omits(Safeguard::KeepsTicks) {
-            tick.mail.set_refusal(&refused);
+            tick.mail.error = Some(format!("the previous tick was refused: {why}").into());
         }
         done.effects.mail.push(tick);
         (done.is_handled, done.failure) = (false, Some(Box::new(refused)));
@@ -103,7 +105,8 @@ impl Engine {
         };
         let id = ids::of_tick(mail.id, due);
         let sent = if self.profile.options.catch_up { mail.due_at() } else { self.now.wall };
-        let mail = Mail { id, sent, due, attempts: 0, error, ..mail.clone() };
+        let meta = mail.meta.renewed();
+        let mail = Mail { id, sent, due, attempts: 0, error, meta, ..mail.clone() };
         Some(Posted { kind: self.profile.kind, mail })
     }
 
@@ -146,5 +149,6 @@ impl Engine {
 
 fn failed(mail: &Mail, why: &str) -> Mail {
     let attempts = mail.attempts.saturating_add(1);
-    Mail { attempts, sent: mail.due_at(), ..mail.clone() }.with_error(why)
+    let meta = mail.meta.renewed();
+    Mail { attempts, sent: mail.due_at(), error: Some(why.into()), meta, ..mail.clone() }
 }

@@ -36,8 +36,8 @@ impl Engine {
             }
             (Call::Read(read, _), Ok(Reply::Heads(heads))) => self.was_read(read, flight, heads),
             (Call::Commit(commit), Ok(Reply::Done)) => self.committed(commit, flight.batch),
-            (Call::Mark(errors), Ok(Reply::Done) | Err(StoreError::Rejected(_))) => {
-                self.marked(errors)
+            (Call::Mark(counts), Ok(Reply::Done) | Err(StoreError::Rejected(_))) => {
+                self.marked(counts)
             }
             (Call::Reserve { starts, interval }, Ok(Reply::Reserved(wait))) => {
                 let chance = self.draw() as u8;
@@ -318,7 +318,7 @@ impl Engine {
             self.activate(&key).put_back(job);
         }
         // A suspect must not keep its room while it waits behind mail that needs that room.
-        if self.activate(&key).letters().any(|it| it.mail.crashes() > 0) {
+        if self.activate(&key).letters().any(|it| it.mail.meta.crashes > 0) {
             self.drop_letters(&key);
         }
         // The caller of the same tell may have stored it, so its receipt is read once more.

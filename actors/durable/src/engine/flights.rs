@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::batch::{BATCH_TURNS_MAX, Done};
 use super::shard_set::ShardSet;
-use crate::store::queues::{Erase, Erased, Heads, NewError, Share};
+use crate::store::queues::{Crashes, Erase, Erased, Heads, Share};
 use crate::store::{Claimed, Commit, Overlap, Read};
 
 /// A call of the store.
@@ -16,7 +16,7 @@ pub(crate) enum Call {
     Claim { shards: Arc<[u8]>, stamp: i64 },
     Read(Arc<Read>, Share),
     Commit(Arc<Commit>),
-    Mark(Arc<[NewError]>),
+    Mark(Arc<[Crashes]>),
     Erase(Arc<Erase>),
     Reserve { starts: u32, interval: Duration },
 }

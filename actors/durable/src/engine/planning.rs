@@ -61,7 +61,7 @@ impl Engine {
     /// Returns whether marks of a shard are on their way to a store that answers.
     pub(super) fn writes_marks(&self, shard: u8) -> bool {
         let sent = self.flights.all.iter().flat_map(|it| match &it.call {
-            Call::Mark(errors) => &errors[..],
+            Call::Mark(counts) => &counts[..],
             _ => &[],
         });
         let mut places = sent.map(|it| &it.0).chain(self.suspects.unwritten());

@@ -35,7 +35,7 @@ impl Engine {
         self.polls.is_idle = false;
         if self.polls.next_at <= now {
             self.polls.is_idle = self.reads.wants_mail.is_empty() && self.flights.all.is_empty();
-            self.reads.wants_pauses = self.reads.has_queues;
+            self.reads.wants_pauses = true;
             self.cache.hot.expire(now);
             self.polls.next_at = now + self.poll_pause();
             if !self.omits(Safeguard::Polls) {

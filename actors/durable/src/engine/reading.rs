@@ -11,7 +11,7 @@ use super::shard_set::ShardSet;
 use super::{Engine, Load};
 use crate::probe::Safeguard;
 use crate::request::Outcome;
-use crate::store::queues::{ALL_KEYS, Heads, Share, merged};
+use crate::store::queues::{ALL_KEYS, Heads, Share, start_of};
 use crate::store::{Mailbox, Read, SHARDS, Waiting, shard_of, shards};
 
 /// The number of states and receipts from which a read takes no further actor.
@@ -38,10 +38,6 @@ pub(super) struct Reads {
     pub(super) wants_pauses: bool,
     /// The actors that need their state or a receipt.
     pub(super) unread: VecDeque<Arc<str>>,
-    /// True if the last read has come from the store's own queues.
-    pub(super) has_queues: bool,
-    /// True if a full read of a plain store is followed by a second one.
-    is_repeated: bool,
 }
 
 impl Engine {
@@ -166,14 +162,8 @@ impl Engine {
         &mut self,
         read: &Read,
         flight: Flight,
-        Heads { snapshot, more, paused, is_plain }: Heads,
+        Heads { snapshot, more, paused }: Heads,
     ) {
-        self.reads.has_queues = !is_plain;
-        if is_plain && flight.is_main() {
-            // One more read before the commit skips the keys that have filled this one.
-            self.reads.is_repeated = !more.is_empty() && !self.reads.is_repeated;
-            self.flights.has_committed |= self.reads.is_repeated;
-        }
         let complete = snapshot.mail.len().saturating_sub(usize::from(snapshot.is_cut()));
         let mut is_valid = [false; SHARDS];
         for (number, stamp) in read.stamps.iter().copied().zip(snapshot.stamps) {
@@ -272,7 +262,7 @@ impl Engine {
             queues.entry(waiting.mail.key.clone()).or_default()[list].push(waiting);
         }
         for (key, [plain, timed]) in queues {
-            for waiting in self.share().of(merged(plain, timed)) {
+            for waiting in start_of(self.share(), plain, timed) {
                 self.letters.add(&waiting.mail.message);
                 self.activate(&key).push(Job::Mail(waiting));
             }

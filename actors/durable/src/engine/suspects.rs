@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{Engine, Note};
 use crate::isolation::{ALONE, Permit};
 use crate::recent::Recent;
-use crate::store::queues::NewError;
+use crate::store::queues::Crashes;
 use crate::store::{Mail, Place, Waiting, shard_of};
 
 /// Interval at which mail that waits for that of other kinds tries again.
@@ -24,10 +24,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct Suspects {
     /// The letters that this holder marks.
     marks: BTreeMap<Place, Mark>,
-    /// The ids and the errors that the next call writes.
-    unwritten: BTreeMap<Place, (i64, Option<Arc<str>>)>,
+    /// The ids and the numbers of crashes that the next call writes.
+    unwritten: BTreeMap<Place, (i64, u8)>,
     /// The mark of the letter that waits to be alone.
-    deferred: Option<NewError>,
+    deferred: Option<Crashes>,
     /// The marked letters whose turns have not begun.
     pub(super) starting: BTreeSet<Place>,
     /// The actors whose next letter has found no room.
@@ -52,7 +52,7 @@ impl Suspects {
         Some(self.marks.get(&letter.place())?.is_written)
     }
 
-    /// Returns the places whose errors the next call writes.
+    /// Returns the places whose crashes the next call writes.
     pub(super) fn unwritten(&self) -> impl Iterator<Item = &Place> {
         self.unwritten.keys()
     }
@@ -62,8 +62,9 @@ impl Suspects {
         self.unwritten().any(|it| !self.marks.contains_key(it))
     }
 
-    pub(super) fn take_writes(&mut self) -> Arc<[NewError]> {
-        take(&mut self.unwritten).into_iter().map(|(place, (id, why))| (place, id, why)).collect()
+    pub(super) fn take_writes(&mut self) -> Arc<[Crashes]> {
+        let unwritten = take(&mut self.unwritten).into_iter();
+        unwritten.map(|(place, (id, crashes))| (place, id, crashes)).collect()
     }
 
     /// Takes note that the turn of a letter is committed.
@@ -73,10 +74,10 @@ impl Suspects {
         }
     }
 
-    /// Restores the error of a letter that stays in the store.
+    /// Restores the crashes of a letter that stays in the store.
     pub(super) fn dropped(&mut self, letter: &Waiting) {
         if self.remove(letter) {
-            self.unwritten.insert(letter.place(), (letter.mail.id, letter.mail.error.clone()));
+            self.unwritten.insert(letter.place(), (letter.mail.id, letter.mail.meta.crashes));
         }
     }
 
@@ -108,14 +109,13 @@ impl Engine {
     pub(super) fn needs_mark(&self, mail: &Mail) -> bool {
         let shard = &self.shards[usize::from(shard_of(&mail.key))];
         let is_first = || self.suspects.cleared.get(&(shard.tenure, mail.key.clone())).is_none();
-        self.reads.has_queues
-            && (mail.crashes() > 0 || mail.time() < shard.claimed_at && is_first())
+        mail.meta.crashes > 0 || mail.time() < shard.claimed_at && is_first()
     }
 
     /// Begins to mark a letter. Returns `false` if it must wait for room.
     pub(super) fn mark(&mut self, letter: &Waiting) -> bool {
         let (mail, isolation) = (&letter.mail, &self.isolation);
-        let turns = mail.crashes();
+        let turns = mail.meta.crashes;
         let Some(permit) = isolation.admit(turns) else {
             self.suspects.waiting.insert(mail.key.clone());
             self.suspects.retry(self.now.instant);
@@ -128,12 +128,11 @@ impl Engine {
         };
         self.suspects.marks.insert(letter.place(), mark);
         self.suspects.starting.insert(letter.place());
-        let error = Some(mail.error_with_crashes(turns + 1));
         if turns == ALONE {
-            self.suspects.deferred = Some((letter.place(), mail.id, error));
+            self.suspects.deferred = Some((letter.place(), mail.id, turns + 1));
             self.suspects.retry(self.now.instant);
         } else {
-            self.suspects.unwritten.insert(letter.place(), (mail.id, error));
+            self.suspects.unwritten.insert(letter.place(), (mail.id, turns + 1));
         }
         if turns > 1 {
             self.note(Note::Suspect { key: mail.key.clone(), turns });
@@ -142,10 +141,10 @@ impl Engine {
     }
 
     /// Lets the turns start whose marks the store has written.
-    pub(super) fn marked(&mut self, errors: &[NewError]) {
-        for (place, ..) in errors {
+    pub(super) fn marked(&mut self, counts: &[Crashes]) {
+        for (place, ..) in counts {
             let suspects = &mut self.suspects;
-            // This call may have restored the error of a letter that has got a new mark since.
+            // This call may have restored the crashes of a letter that has got a new mark since.
             let is_newer = suspects.unwritten.contains_key(place)
                 || suspects.deferred.as_ref().is_some_and(|it| it.0 == *place);
             if let Some(mark) =
@@ -164,10 +163,10 @@ impl Engine {
         if suspects.retry_at.take_if(|it| *it <= now).is_none() {
             return;
         }
-        if let Some((place, id, error)) =
+        if let Some((place, id, crashes)) =
             suspects.deferred.take_if(|_| self.isolation.is_quiet(now))
         {
-            suspects.unwritten.insert(place, (id, error));
+            suspects.unwritten.insert(place, (id, crashes));
         } else if suspects.deferred.is_some() {
             suspects.retry(now);
         }

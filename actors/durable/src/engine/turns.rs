@@ -159,15 +159,15 @@ impl Engine {
             return false;
         }
         let needs_mark = self.needs_mark(&letter.mail);
-        if letter.mail.crashes() > ALONE {
+        if letter.mail.meta.crashes > ALONE {
             self.set_letter_aside(key);
             return false;
         } else if needs_mark {
             // The next turns of a pure actor share the commit of this one, so any of them can prevent it.
             let is_batch =
-                self.profile.is_pure && self.rate.is_none() && letter.mail.crashes() == 0;
+                self.profile.is_pure && self.rate.is_none() && letter.mail.meta.crashes == 0;
             let is_new =
-                |it: &&Waiting| it.mail.crashes() == 0 && self.suspects.is_written(it).is_none();
+                |it: &&Waiting| it.mail.meta.crashes == 0 && self.suspects.is_written(it).is_none();
             let others = actor.letters().skip(1).take_while(|it| is_batch && is_new(it));
             let batch: Vec<_> = std::iter::once(letter).chain(others).cloned().collect();
             if !batch.iter().all(|it| self.mark(it)) {
@@ -197,7 +197,9 @@ impl Engine {
             Job::Request(Asked { request, .. }) => {
                 (request.message.clone(), request.trace.as_deref().cloned(), request.token)
             }
-            Job::Mail(it) => (it.mail.to_json(), it.mail.trace(), it.mail.id.cast_unsigned()),
+            Job::Mail(Waiting { mail, .. }) => {
+                (mail.encoded(), mail.meta.trace.as_deref().cloned(), mail.id.cast_unsigned())
+            }
         };
         let start = Start {
             turn,

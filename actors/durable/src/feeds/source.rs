@@ -179,13 +179,11 @@ pub(super) async fn page(
         return Ok(Ok(page));
     }
     let mut absence = Absence { head, floor, is_purged: false, purged_later: 0 };
-    if let Some(queues) = store.queues() {
-        if number > 0 && !mark.is_expired {
-            absence.is_purged = queues.purged(kind, &[(shard, number - 1, number)]).await? > 0;
-        }
-        if mark.through < floor {
-            absence.purged_later = queues.purged(kind, &[(shard, mark.through, floor)]).await?;
-        }
+    if number > 0 && !mark.is_expired {
+        absence.is_purged = store.purged(kind, &[(shard, number - 1, number)]).await? > 0;
+    }
+    if mark.through < floor {
+        absence.purged_later = store.purged(kind, &[(shard, mark.through, floor)]).await?;
     }
     Ok(mark.check(&absence).map(|mark| Page { mark, ..page }))
 }

@@ -1,4 +1,4 @@
-//! The mark of a value that serde buffers, as it does under `tag`, `untagged` and `flatten`.
+//! The search for a value that serde buffers, as it does under `tag`, `untagged` and `flatten`.
 //!
 //! Commit 0ac809c drops an unknown field of such a value, so its programs could remove one without a higher
 //! `FORMAT`. Their rows still have that field, and must not fail a turn. Only later rows have the mark.

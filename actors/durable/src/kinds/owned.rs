@@ -44,7 +44,7 @@ impl OwnedKind {
     /// # Errors
     /// Returns a [`StartError`].
     pub async fn start(&self) -> Result<(), StartError> {
-        self.kinds.check(self.kind, &self.options)?;
+        Kinds::check(self.kind, &self.options)?;
         let mut slot = self.slot.lock().await;
         let running = match &mut *slot {
             Some(running) if running.tree.ended().now_or_never().is_none() => {

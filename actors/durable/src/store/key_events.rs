@@ -9,7 +9,6 @@ use super::{EventRow, SHARDS, Store, StoreError, shard_of};
 const WINDOW: u64 = 256;
 
 /// The argument of [`Store::key_events`].
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRead {
     /// The kind.
@@ -29,7 +28,6 @@ pub struct KeyRead {
 }
 
 /// The result of [`Store::key_events`].
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyEvents {
     /// The number of the shard's last event.

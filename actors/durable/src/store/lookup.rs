@@ -10,7 +10,6 @@ const PAGE_MIN: usize = 4;
 const PAGE_MAX: usize = 1024;
 
 /// The argument of [`Store::waiting`].
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Lookup {

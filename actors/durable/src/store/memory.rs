@@ -9,10 +9,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 pub use self::tables::Tables;
-use super::queues::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
 use super::{
-    Backlog, Claimed, Commit, Committed, EventRows, KeyEvents, KeyRead, Listing, Read, SHARDS,
-    Snapshot, State, Store, Stored, Sweep, Waiting, Which, done,
+    Backlog, Claimed, Commit, Committed, Crashes, Erase, Erased, EventRows, Heads, KeyEvents,
+    KeyRead, Listing, Numbers, Read, SHARDS, Share, Snapshot, State, Store, Stored, Sweep, Waiting,
+    Which, done,
 };
 
 /// A store that keeps everything in memory, for tests. Clones share their data, so a test can start a
@@ -34,8 +34,8 @@ impl MemoryStore {
 }
 
 impl Store for MemoryStore {
-    fn queues(&self) -> Option<&dyn Queues> {
-        Some(self)
+    fn identity(&self) -> i64 {
+        0
     }
 
     fn dedicated(&self) -> Option<Box<dyn Store>> {
@@ -90,8 +90,8 @@ impl Store for MemoryStore {
         done(self.tables().mail(listing))
     }
 
-    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
-        done(self.tables().retry(kind, which, now))
+    fn retry<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        done(self.tables().retry(kind, which))
     }
 
     fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
@@ -101,9 +101,7 @@ impl Store for MemoryStore {
     fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
         done(self.tables().survey(now))
     }
-}
 
-impl Queues for MemoryStore {
     fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
         done(self.tables().read_queues(read, share))
     }
@@ -152,13 +150,9 @@ impl Queues for MemoryStore {
         done(self.tables().reserve(name, now, span, wait_max))
     }
 
-    fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()> {
-        self.tables().set_errors(kind, errors);
+    fn set_crashes<'a>(&'a self, kind: &'a str, counts: &'a [Crashes]) -> Stored<'a, ()> {
+        self.tables().set_crashes(kind, counts);
         done(())
-    }
-
-    fn retry_in_place<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
-        done(self.tables().retry_in_place(kind, which))
     }
 
     fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {

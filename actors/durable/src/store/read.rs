@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{LIST_BYTES, Receipt, State, Waiting};
 
-/// The argument of [`Store::read`](super::Store::read).
+/// The argument of [`Store::read`](super::Store::read) and of [`Store::read_queues`](super::Store::read_queues).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Read {
     /// The kind.
@@ -21,7 +21,7 @@ pub struct Read {
     pub skipped: Vec<Arc<str>>,
     /// The time up to which mail is due.
     pub now: i64,
-    /// Maximum length of each of the two lists of a [`Mailbox`].
+    /// The aim for the number of a shard's rows of mail.
     pub mail_max: usize,
 }
 
@@ -54,9 +54,9 @@ impl Snapshot {
 /// Two lists keep a backlog of one sort from starving the other.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mailbox {
-    /// The mail whose `due` is above 0 and at most `now`, by `due` and `n`. A store fills this list first.
+    /// The mail whose `due` is above 0 and at most `now`. That of each key is ordered by `due` and `n`.
     pub timed: Vec<Waiting>,
-    /// The mail whose `due` is 0, by `n`.
+    /// The mail whose `due` is 0. That of each key is ordered by `n`.
     pub plain: Vec<Waiting>,
     /// The earliest `due` above `now` and below [`NEVER`](super::NEVER), of any key.
     pub next_due: Option<i64>,

@@ -65,7 +65,7 @@ async fn runs_elsewhere(shared: &Shared, kind: &str) -> Option<bool> {
     match &shared.cluster {
         Some(cluster) => cluster.runs_elsewhere(kind, shared.store.clone()).await,
         None if shared.runs_in_system(kind) => {
-            Some(shared.store.queues()?.keep_answers(kind).await.ok()?.is_none())
+            Some(shared.store.keep_answers(kind).await.ok()?.is_none())
         }
         None => None,
     }

@@ -7,9 +7,7 @@ use crate::engine::{STEP_ROWS, parts_of};
 use crate::limits::{self, COMPARE_WITHIN};
 use crate::request::Scope;
 use crate::shared::Shared;
-use crate::store::plain::lacks_queues;
-use crate::store::queues::Erase;
-use crate::store::{Listing, StoreError, Which, shard_of};
+use crate::store::{Erase, Listing, StoreError, Which, shard_of};
 
 /// Returns whether a kind has run on the store, or has states or mail there. Reserved kinds do not count.
 pub(super) async fn is_stored(shared: &Shared, kind: &str) -> Result<bool, StoreError> {
@@ -17,7 +15,7 @@ pub(super) async fn is_stored(shared: &Shared, kind: &str) -> Result<bool, Store
         return Ok(false);
     }
     let listing = Listing { kind: kind.into(), only_dead: false, after: None, limit: 1 };
-    Ok(shared.queues().keep_answers(kind).await?.is_some()
+    Ok(shared.store.keep_answers(kind).await?.is_some()
         || !shared.store.states(kind, None, 1).await?.is_empty()
         || !shared.store.mail(&listing).await?.is_empty())
 }
@@ -46,7 +44,6 @@ pub(super) async fn erase(
     scope: Scope,
 ) -> Result<u64, StoreError> {
     let key = limits::name("key", key).map_err(StoreError::Rejected)?;
-    let queues = shared.store.queues().ok_or_else(lacks_queues)?;
     let which = if let Scope::Mail(which) = scope { which } else { Which::All };
     let mut stamp = shared.random().cast_signed();
     bounded(READ_WITHIN, shared.store.claim(kind, &[shard_of(&key)], stamp)).await?;
@@ -57,7 +54,7 @@ pub(super) async fn erase(
             let fresh = shared.random().cast_signed();
             let key = key.clone();
             let step = Erase { kind, key, stamp, fresh, part, which, after, rows_max: STEP_ROWS };
-            let erased = bounded(READ_WITHIN, queues.erase(&step)).await?;
+            let erased = bounded(READ_WITHIN, shared.store.erase(&step)).await?;
             stamp = fresh;
             next = erased.next;
             mail += erased.mail;

@@ -61,7 +61,7 @@ impl DurableView for Shared {
     }
 
     fn retry<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>> {
-        Box::pin(change(self, Shared::retry(self, kind, id.map_or(Which::All, Which::One))))
+        Box::pin(change(self, self.store.retry(kind, id.map_or(Which::All, Which::One))))
     }
 
     fn discard<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>> {
@@ -152,8 +152,8 @@ async fn set_pause(
 ) -> Result<u64, StoreError> {
     let key = if key.is_empty() { Keys::All } else { Keys::One(key) }.stored()?;
     match control {
-        Control::Pause => shared.queues_of(kind).await?.pause(kind, &key).await?,
-        _ => shared.queues_of(kind).await?.resume(kind, &key).await?,
+        Control::Pause => shared.store_of(kind).await?.pause(kind, &key).await?,
+        _ => shared.store_of(kind).await?.resume(kind, &key).await?,
     }
     Ok(0)
 }

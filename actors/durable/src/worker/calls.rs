@@ -82,21 +82,20 @@ async fn perform(
     is_poll: bool,
 ) -> Result<Reply, StoreError> {
     let store = &shared.store;
-    let queues = shared.queues();
     match call {
         Call::Claim { shards, stamp } => {
             store.claim(kind, &shards, stamp).await.map(Reply::Claimed)
         }
-        Call::Read(read, share) if is_poll => queues.poll(&read, share).await.map(Reply::Heads),
-        Call::Read(read, share) => queues.read_queues(&read, share).await.map(Reply::Heads),
+        Call::Read(read, share) if is_poll => store.poll(&read, share).await.map(Reply::Heads),
+        Call::Read(read, share) => store.read_queues(&read, share).await.map(Reply::Heads),
         Call::Commit(commit) => store.commit(&commit).await.map(|_| Reply::Done),
-        Call::Mark(errors) => queues.set_errors(kind, &errors).await.map(|()| Reply::Done),
-        Call::Erase(step) => queues.erase(&step).await.map(Reply::Erased),
+        Call::Mark(counts) => store.set_crashes(kind, &counts).await.map(|()| Reply::Done),
+        Call::Erase(step) => store.erase(&step).await.map(Reply::Erased),
         Call::Reserve { starts, interval } => {
             // A new rate does not wait for the time that an old one has reserved.
             let name = format!("{kind}/{}", micros(interval));
             let (now, span) = (micros(shared.system.clock().now()), micros(interval * starts));
-            let wait = queues.reserve(&name, now, span, micros(RESERVED_WAIT_MAX)).await?;
+            let wait = store.reserve(&name, now, span, micros(RESERVED_WAIT_MAX)).await?;
             Ok(Reply::Reserved(Duration::from_micros(wait.max(0).unsigned_abs())))
         }
     }
@@ -105,7 +104,7 @@ async fn perform(
 /// Publishes a kind's `keep_answers` for the callers that store their tells themselves.
 pub(super) async fn publish(shared: &Shared, kind: &'static str, keep_answers: i64) {
     shared.keep_answers.lock().insert(kind, keep_answers);
-    while shared.queues().set_keep_answers(kind, keep_answers).await.is_err() {
+    while shared.store.set_keep_answers(kind, keep_answers).await.is_err() {
         tokio::time::sleep(Duration::from_secs(5)).await;
     }
 }

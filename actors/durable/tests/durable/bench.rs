@@ -9,11 +9,10 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel::System;
 use umbel::actors::Clock;
 use umbel::durable::store::{
-    Backlog, Claimed, Commit, Committed, EventRows, Listing, Overlap, Read, SHARDS, Snapshot,
-    State, Stored, Sweep, Waiting,
+    Backlog, Claimed, Commit, Committed, Crashes, Erase, Erased, EventRows, Heads, Listing,
+    Numbers, Overlap, Read, SHARDS, Share, Snapshot, State, Stored, Sweep, Waiting,
 };
 use umbel::durable::{Durables, MemoryStore, Store, StoreError, Which};
-use umbel_durable::__private::{Erase, Erased, Heads, NewError, Numbers, Queues, Share};
 
 /// The wall clock at the start of a test: Monday, 2026-01-05 00:00 UTC.
 pub(crate) const START: Duration = Duration::from_secs(1_767_571_200);
@@ -27,8 +26,7 @@ pub(crate) struct Bench {
     pub(crate) memory: MemoryStore,
     pub(crate) faults: Arc<Mutex<Faults>>,
     began: Instant,
-    pub(crate) has_queues: bool,
-    /// The calls that it allows together, if it has queues.
+    /// The calls that it allows together.
     pub(crate) overlap: Overlap,
 }
 
@@ -69,19 +67,8 @@ impl Bench {
             memory: MemoryStore::new(),
             faults: Arc::default(),
             began: Instant::now(),
-            has_queues: true,
             overlap: Overlap::Commits,
         }
-    }
-
-    /// Returns a store like Umbel's own, and one with only the calls that a user implements.
-    pub(crate) fn both() -> impl Iterator<Item = Self> {
-        [true, false].into_iter().map(|has_queues| Self { has_queues, ..Self::new() })
-    }
-
-    /// Returns the same store, with queues.
-    pub(crate) fn with_queues(&self) -> Self {
-        Self { has_queues: true, ..self.clone() }
     }
 
     /// Starts a further process on this store.
@@ -145,11 +132,11 @@ impl Clock for Bench {
 
 impl Store for Bench {
     fn overlap(&self) -> Overlap {
-        if self.has_queues { self.overlap } else { Overlap::None }
+        self.overlap
     }
 
-    fn queues(&self) -> Option<&dyn Queues> {
-        self.has_queues.then_some(self)
+    fn identity(&self) -> i64 {
+        self.memory.identity()
     }
 
     fn claim<'a>(
@@ -219,8 +206,8 @@ impl Store for Bench {
         self.call(|| self.memory.mail(listing))
     }
 
-    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
-        self.memory.retry(kind, which, now)
+    fn retry<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        self.memory.retry(kind, which)
     }
 
     fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
@@ -230,9 +217,7 @@ impl Store for Bench {
     fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
         self.call(move || self.memory.survey(now))
     }
-}
 
-impl Queues for Bench {
     fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
         Box::pin(async move {
             let result = self.call(move || self.memory.read_queues(read, share)).await;
@@ -298,12 +283,8 @@ impl Queues for Bench {
         self.call(move || self.memory.reserve(name, now, span, wait_max))
     }
 
-    fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()> {
-        self.call(move || self.memory.set_errors(kind, errors))
-    }
-
-    fn retry_in_place<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
-        self.memory.retry_in_place(kind, which)
+    fn set_crashes<'a>(&'a self, kind: &'a str, counts: &'a [Crashes]) -> Stored<'a, ()> {
+        self.call(move || self.memory.set_crashes(kind, counts))
     }
 
     fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {

@@ -1,8 +1,10 @@
 //! The inspection of one actor, and the deletion of its rows.
 
+use std::assert_matches;
+
 use tokio::join;
 use tokio::time::sleep;
-use umbel::durable::DurableError::{Failed, Invalid, Unavailable};
+use umbel::durable::DurableError::{Failed, Invalid};
 use umbel::durable::store::shard_of;
 use umbel::durable::{Cursor, Inspection, Keys, Options, Which};
 
@@ -80,13 +82,7 @@ async fn an_ask_goes_on_when_the_tell_before_it_is_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_purge_refuses_an_empty_key_and_a_store_without_queues() {
-    for bench in Bench::both() {
-        let stage = Stage::<false>::on(&bench, Options::new()).await;
-        let result = stage.actors.purge(if bench.has_queues { "" } else { "a" }).await;
-        assert!(matches!(
-            (bench.has_queues, result),
-            (true, Err(Invalid(_))) | (false, Err(Unavailable(_)))
-        ));
-    }
+async fn a_purge_refuses_an_empty_key() {
+    let stage = Stage::<false>::on(&Bench::new(), Options::new()).await;
+    assert_matches!(stage.actors.purge("").await, Err(Invalid(_)));
 }

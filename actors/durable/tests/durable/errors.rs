@@ -81,13 +81,12 @@ async fn purse(bench: &Bench) -> (umbel::System, PurseRef) {
 #[tokio::test(start_paused = true)]
 async fn after_a_write_of_another_holder_no_error_shows_the_earlier_state() {
     for way in WAYS {
-        for bench in Bench::both() {
-            let (_former, stale) = purse(&bench).await;
-            assert!(error(&stale, way).await.contains("1 cents"), "{way:?}");
-            let (_next, _) = purse(&bench).await;
-            let text = error(&stale, way).await;
-            assert!(!text.contains("1 cents"), "{way:?}: {text}");
-        }
+        let bench = Bench::new();
+        let (_former, stale) = purse(&bench).await;
+        assert!(error(&stale, way).await.contains("1 cents"), "{way:?}");
+        let (_next, _) = purse(&bench).await;
+        let text = error(&stale, way).await;
+        assert!(!text.contains("1 cents"), "{way:?}: {text}");
     }
 }
 

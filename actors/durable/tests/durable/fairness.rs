@@ -16,13 +16,12 @@ use crate::script::{SECOND, Stage, push, send};
 
 #[tokio::test(start_paused = true)]
 async fn the_asks_and_the_mail_of_an_actor_take_turns() {
-    for bench in Bench::both() {
-        let stage = Stage::<false>::on(&bench, Options::new()).await;
-        stage.play("source", vec![send("a", [Sleep(SECOND), push("m")]); 100]).await;
-        until(|| !stage.runs("a").is_empty()).await;
-        let answers = join_all((0..3).map(|_| stage.play("a", [push("a")]))).await;
-        assert_eq!(answers[2].concat(), "mamama");
-    }
+    let bench = Bench::new();
+    let stage = Stage::<false>::on(&bench, Options::new()).await;
+    stage.play("source", vec![send("a", [Sleep(SECOND), push("m")]); 100]).await;
+    until(|| !stage.runs("a").is_empty()).await;
+    let answers = join_all((0..3).map(|_| stage.play("a", [push("a")]))).await;
+    assert_eq!(answers[2].concat(), "mamama");
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,17 +89,16 @@ async fn a_locked_row_delays_only_the_turns_of_its_actor_and_repeats_none() {
 
 #[tokio::test(start_paused = true)]
 async fn the_backlog_of_a_pure_actor_does_not_starve_the_mail_of_its_shard() {
-    for bench in Bench::both() {
-        let stage = Stage::<true>::on(&bench, Options::new()).await;
-        let other = crate::bounds::neighbour("a");
-        let mut sends = vec![send("a", []); 999];
-        sends.push(send(&other, [push(1)]));
-        stage.play("source", sends).await;
-        while stage.texts(&other).is_empty() {
-            stage.play("writer", [push(1)]).await;
-        }
-        assert!(stage.runs("a").len() < 500);
+    let bench = Bench::new();
+    let stage = Stage::<true>::on(&bench, Options::new()).await;
+    let other = crate::bounds::neighbour("a");
+    let mut sends = vec![send("a", []); 999];
+    sends.push(send(&other, [push(1)]));
+    stage.play("source", sends).await;
+    while stage.texts(&other).is_empty() {
+        stage.play("writer", [push(1)]).await;
     }
+    assert!(stage.runs("a").len() < 500);
 }
 
 #[derive(Default, Serialize, Deserialize)]

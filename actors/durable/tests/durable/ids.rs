@@ -43,15 +43,14 @@ async fn renew(stage: &Stage) {
 
 #[tokio::test(start_paused = true)]
 async fn after_each_expiry_an_ask_and_its_mail_have_new_ids() {
-    for bench in Bench::both() {
-        let stage = stage(&bench).await;
-        for _ in 0..USES {
-            renew(&stage).await;
-            sleep(LATER).await;
-        }
-        assert_eq!((distinct(&stage, "ada"), distinct(&stage, "bank")), (USES, USES));
-        assert_eq!(ids(&stage, "ada")[0], "script/ada/renewal");
+    let bench = Bench::new();
+    let stage = stage(&bench).await;
+    for _ in 0..USES {
+        renew(&stage).await;
+        sleep(LATER).await;
     }
+    assert_eq!((distinct(&stage, "ada"), distinct(&stage, "bank")), (USES, USES));
+    assert_eq!(ids(&stage, "ada")[0], "script/ada/renewal");
 }
 
 #[tokio::test(start_paused = true)]

@@ -100,27 +100,22 @@ async fn a_pause_from_another_process_stops_mail_that_was_read_and_no_ask() {
 
 #[tokio::test(start_paused = true)]
 async fn a_tell_without_a_holder_is_stored_once_and_its_callers_ask_follows_it() {
-    for bench in Bench::both() {
-        let (_system, durables) = bench.start().await;
-        let actors = durables.actors::<Script<false>>();
-        if !bench.has_queues {
-            assert!(actors.tell("a", vec![]).await.unwrap_err().was_not_handled());
-            continue;
-        }
-        for _ in 0..2 {
-            actors.tell_once("a", "id", vec![push("once")]).await.unwrap();
-        }
-        assert_eq!(actors.tell_once("a", "id", vec![]).await, Err(IdReused));
-        bench.faults.lock().lost_answers = 1;
-        assert!(matches!(actors.tell("a", vec![push("lost")]).await, Err(Unknown(_))));
-        join_all((0..20).map(|it| actors.tell("a", vec![Sleep(SECOND), push(it)]))).await;
-        durables
-            .run_with::<Script<false>>(Options::new().resource(crate::script::Runs::default()))
-            .await
-            .unwrap();
+    let bench = Bench::new();
+    let (_system, durables) = bench.start().await;
+    let actors = durables.actors::<Script<false>>();
+    for _ in 0..2 {
         actors.tell_once("a", "id", vec![push("once")]).await.unwrap();
-        assert_eq!(actors.ask("a", vec![]).await.unwrap().len(), 22);
     }
+    assert_eq!(actors.tell_once("a", "id", vec![]).await, Err(IdReused));
+    bench.faults.lock().lost_answers = 1;
+    assert!(matches!(actors.tell("a", vec![push("lost")]).await, Err(Unknown(_))));
+    join_all((0..20).map(|it| actors.tell("a", vec![Sleep(SECOND), push(it)]))).await;
+    durables
+        .run_with::<Script<false>>(Options::new().resource(crate::script::Runs::default()))
+        .await
+        .unwrap();
+    actors.tell_once("a", "id", vec![push("once")]).await.unwrap();
+    assert_eq!(actors.ask("a", vec![]).await.unwrap().len(), 22);
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,33 +132,26 @@ async fn the_id_of_a_tell_without_a_holder_is_kept_for_the_time_of_its_kind() {
 
 #[tokio::test(start_paused = true)]
 async fn an_ask_with_the_id_of_a_tell_gets_its_answer_after_all_attempts() {
-    for bench in Bench::both() {
-        let stage = Stage::<false>::on(&bench, Options::new().attempts(3)).await;
-        let job = || vec![Sleep(2 * SECOND), FailAtFirst, push("file")];
-        stage.actors.tell_once("a", "id", job()).await.unwrap();
-        let actors = stage.actors.clone();
-        let other = tokio::spawn(async move { actors.ask_once("a", "id", job()).await });
-        assert!(matches!(
-            stage.actors.within(SECOND).ask_once("a", "id", job()).await,
-            Err(Unknown(_))
-        ));
-        assert_eq!(stage.actors.ask_once("a", "id", job()).await.unwrap(), ["file"]);
-        assert_eq!(other.await.unwrap().unwrap(), ["file"]);
-        assert_eq!(stage.actors.ask_once("a", "id", vec![]).await, Err(IdReused));
-        let (_system, web) = bench.start().await;
-        assert_eq!(
-            web.actors::<Script<false>>().ask_once("a", "id", job()).await.unwrap(),
-            ["file"]
-        );
-        assert_eq!(stage.runs("a").len(), 3);
-        for id in ["first", "second"] {
-            stage.actors.tell_once("a", id, vec![Fail]).await.unwrap();
-            let dead = stage.actors.ask_once("a", id, vec![Fail]).await;
-            assert!(
-                matches!(&dead, Err(Failed(why)) if why.contains("it was told to")),
-                "{dead:?}"
-            );
-        }
+    let bench = Bench::new();
+    let stage = Stage::<false>::on(&bench, Options::new().attempts(3)).await;
+    let job = || vec![Sleep(2 * SECOND), FailAtFirst, push("file")];
+    stage.actors.tell_once("a", "id", job()).await.unwrap();
+    let actors = stage.actors.clone();
+    let other = tokio::spawn(async move { actors.ask_once("a", "id", job()).await });
+    assert!(matches!(
+        stage.actors.within(SECOND).ask_once("a", "id", job()).await,
+        Err(Unknown(_))
+    ));
+    assert_eq!(stage.actors.ask_once("a", "id", job()).await.unwrap(), ["file"]);
+    assert_eq!(other.await.unwrap().unwrap(), ["file"]);
+    assert_eq!(stage.actors.ask_once("a", "id", vec![]).await, Err(IdReused));
+    let (_system, web) = bench.start().await;
+    assert_eq!(web.actors::<Script<false>>().ask_once("a", "id", job()).await.unwrap(), ["file"]);
+    assert_eq!(stage.runs("a").len(), 3);
+    for id in ["first", "second"] {
+        stage.actors.tell_once("a", id, vec![Fail]).await.unwrap();
+        let dead = stage.actors.ask_once("a", id, vec![Fail]).await;
+        assert!(matches!(&dead, Err(Failed(why)) if why.contains("it was told to")), "{dead:?}");
     }
 }
 
@@ -196,16 +184,6 @@ async fn a_method_postpones_its_message_also_under_an_alias_of_result() {
         .into_iter()
         .map(|it| (it.mail.attempts, (it.mail.due - it.mail.sent) / 1000));
     assert_eq!(rows.collect::<Vec<_>>(), [(0, 60); 2]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_store_without_queues_refuses_order_rates_and_pauses() {
-    let (_system, durables) = Bench::both().last().unwrap().start().await;
-    for options in [Options::new().in_order(), Options::new().rate(1, SECOND)] {
-        let why = durables.run_with::<Hook>(options).await.unwrap_err();
-        assert!(why.to_string().contains("`SqlStore`"), "{why}");
-    }
-    assert!(durables.actors::<Hook>().pause(Keys::All).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]

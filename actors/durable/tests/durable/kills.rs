@@ -111,7 +111,7 @@ async fn neither_deployments_nor_a_process_that_fails_at_each_start_blame_a_long
                 }
             })
             .await;
-            assert_eq!(bench.mail("async")[0].mail.error.is_some(), is_killed);
+            assert_eq!(bench.mail("async")[0].mail.meta.crashes > 0, is_killed);
         }
         run(&bench, async |_| sleep(40 * SECOND).await).await;
         assert_eq!(bench.mail("async"), []);

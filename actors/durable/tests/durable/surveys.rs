@@ -1,6 +1,6 @@
 //! The cost of the periodic survey.
 
-use umbel_durable::__private::Queues;
+use umbel::durable::Store;
 
 use crate::bench::{Bench, until};
 

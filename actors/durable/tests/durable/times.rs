@@ -24,7 +24,7 @@ async fn after_an_outage_mail_and_reminders_run_in_the_order_of_their_times() {
             first.play(key, expiries.collect::<Vec<_>>()).await;
         }
         first.system.shutdown(SECOND).await;
-        let (_system, durables) = bench.with_queues().start().await;
+        let (_system, durables) = bench.start().await;
         for text in ["early", "late"] {
             for key in keys.iter().cycle().take(keys.len() * each) {
                 durables.actors::<Script<PURE>>().tell(key, vec![push(text)]).await.unwrap();
@@ -39,10 +39,8 @@ async fn after_an_outage_mail_and_reminders_run_in_the_order_of_their_times() {
     let shapes =
         umbel_testkit::size(vec![(1, 70), (70, 1)], vec![(1, 1), (1, 100), (100, 1), (5, 20)]);
     for (keys, each) in shapes {
-        for (one, other) in Bench::both().zip(Bench::both()) {
-            check::<true>(one, keys, each).await;
-            check::<false>(other, keys, each).await;
-        }
+        check::<true>(Bench::new(), keys, each).await;
+        check::<false>(Bench::new(), keys, each).await;
     }
 }
 
@@ -117,7 +115,7 @@ async fn a_kind_that_catches_up_fires_each_tick_at_its_place_and_under_its_id() 
         if is_away {
             stage.system.shutdown(SECOND).await;
         }
-        let (_system, caller) = bench.with_queues().start().await;
+        let (_system, caller) = bench.start().await;
         for step in [push("change"), Forget("x".into())] {
             sleep(22 * SECOND).await;
             let id = format!("{step:?}");
@@ -131,11 +129,8 @@ async fn a_kind_that_catches_up_fires_each_tick_at_its_place_and_under_its_id() 
         assert_eq!(stage.texts("a"), ["tick", "tick", "change", "tick", "tick"]);
         stage.runs("a").into_iter().rev().take(6).map(|it| it.id).collect()
     }
-    for number in 0..2 {
-        let bench = || Bench::both().nth(number).unwrap();
-        assert_eq!(ids::<true>(bench(), true).await, ids::<true>(bench(), false).await);
-        assert_eq!(ids::<false>(bench(), true).await, ids::<false>(bench(), false).await);
-    }
+    assert_eq!(ids::<true>(Bench::new(), true).await, ids::<true>(Bench::new(), false).await);
+    assert_eq!(ids::<false>(Bench::new(), true).await, ids::<false>(Bench::new(), false).await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -224,7 +224,7 @@ async fn a_dead_letter_blocks_nothing_and_its_late_retry_repeats_no_sql(site: Si
     execute(&app, "UPDATE umbel_receipt SET until = 1").await;
     app.runtime().reload("billing").await.unwrap();
     until_rows(&app, 1, "umbel_receipt").await;
-    assert_eq!(app.store().retry("events/billing/placed", Which::All, 0).await, Ok(3));
+    assert_eq!(app.store().retry("events/billing/placed", Which::All).await, Ok(3));
     until_done(&app, "billing", 0..6).await;
     stop(&app).await;
 }

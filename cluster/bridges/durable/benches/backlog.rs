@@ -21,8 +21,8 @@ const BUSY: &str = "busy";
 const ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_secs(3);
 
-const FILL: &str = "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    SELECT $1, $2, 0, 2 * it, 0, 0, $3, 'null' FROM generate_series(1, $4 - (SELECT count(*) FROM umbel_mail)) it";
+const FILL: &str = "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, layout)
+    SELECT $1, $2, 0, 2 * it, 0, 0, $3, 'null', 3 FROM generate_series(1, $4 - (SELECT count(*) FROM umbel_mail)) it";
 
 #[derive(Default, Serialize, Deserialize)]
 struct Endpoint<const N: usize>;

@@ -104,7 +104,22 @@ fn refusal<'a, T: Send + 'a>(why: &str) -> Stored<'a, T> {
     Box::pin(std::future::ready(Err(StoreError::Unavailable(why.into()))))
 }
 
+/// Implements calls that fail only if reads do.
+macro_rules! pass_on {
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        fn $name<'a>(&'a self, $($argument: $type),*) -> Stored<'a, $result> {
+            self.reading(|| self.memory.$name($($argument),*))
+        }
+    )*};
+}
+
 impl Store for Database {
+    fn identity(&self) -> i64 {
+        self.memory.identity()
+    }
+
+    umbel_testkit::calls_for_keys!(pass_on);
+
     fn claim<'a>(
         &'a self,
         kind: &'a str,
@@ -148,8 +163,8 @@ impl Store for Database {
         self.reading(|| self.memory.mail(listing))
     }
 
-    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
-        self.writing(|| self.memory.retry(kind, which, now))
+    fn retry<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        self.writing(|| self.memory.retry(kind, which))
     }
 
     fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {

@@ -29,8 +29,8 @@ impl Order {
 const REMOVED: &str = r#"
     WITH RECURSIVE s (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < 2500)
     INSERT INTO umbel_state SELECT 'cart', CAST(i AS TEXT), 1, '0' FROM s;
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ('cart', 0, 0, 1, 1, 0, 'ada', '0'), ('events/billing/placed', 0, 0, 2, 1, 0, 'ada', '0');
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, layout)
+    VALUES ('cart', 0, 0, 1, 1, 0, 'ada', '0', 3), ('events/billing/placed', 0, 0, 2, 1, 0, 'ada', '0', 3);
     INSERT INTO umbel_receipt VALUES ('cart', 'ada', '1', 0, 1, '0'), ('cart', '', '1', 0, 1, '0'),
         ('$umbel/events/billing/placed', '2', '1', 2, 1, 'null');
     INSERT INTO umbel_event VALUES ('cart', 0, 2, 1, 'ada', '7'), ('topic/placed', 0, 1, 1, 'ada', '7');

@@ -15,7 +15,7 @@ fn check(url: &str) {
     let cursor = serde_json::to_string(&Cursor::default()).unwrap();
     let store = runtime.block_on(SqlStore::open(url)).unwrap();
     let fill = format!(
-        "INSERT INTO umbel_shard VALUES ('order', {shard}, 1, 1, 2);
+        "INSERT INTO umbel_shard VALUES ('order', {shard}, 1, 1, 2, 3);
         INSERT INTO umbel_event VALUES ('order', {shard}, 1, 1, 'ada', '7'), ('order', {shard}, 2, 2, 'ada', '8');
         INSERT INTO umbel_cursor VALUES ('order', 'sales', '{cursor}', 0, 1, 'it is full')"
     );

@@ -88,8 +88,9 @@ fn when_a_deposit_appears_from_nowhere_both_screens_show_a_wrong_sum_and_the_dem
     let file = DatabaseUrl::file(files.find(|it| it.exists()).unwrap());
     let forge = async || {
         let deposit = r#"{"deposit":{"number":1,"dollars":7}}"#;
-        let insert = "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-                      VALUES ('account', $1, 0, 1, 0, 0, 'Ada', $2)";
+        let insert =
+            "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, layout)
+                      VALUES ('account', $1, 0, 1, 0, 0, 'Ada', $2, 3)";
         let database = Database::open_with(file.clone()).await.map_err(|why| why.to_string())?;
         let insert = sqlx::query(insert).bind(i64::from(shard_of("Ada"))).bind(deposit);
         insert.execute(database.pool()).await.map_err(|why| why.to_string())

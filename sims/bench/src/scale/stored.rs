@@ -14,8 +14,8 @@ use crate::table::Figure::{Bytes, PerSecond, Seconds};
 
 /// Stores reminders that add 1, and that are due in `$3` days.
 const REMIND: &str = "
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, name)
-    SELECT 'kind0', (w->>0)::int, now + $3 * 86400000, 2 * ((w->>1)::bigint * 100 + $3), now, 0, w->>1, '1', $2
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, name, layout)
+    SELECT 'kind0', (w->>0)::int, now + $3 * 86400000, 2 * ((w->>1)::bigint * 100 + $3), now, 0, w->>1, '1', $2, 3
     FROM json_array_elements($1::json) w, (SELECT (extract(epoch FROM now()) * 1000)::bigint AS now) t";
 
 const SHARDS_WITH_DUE_MAIL: &str = "

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::time::Duration;
 
-use umbel_durable::__private::ALL_KEYS;
 use umbel_durable::Which;
-use umbel_durable::store::{Mail, NEVER, Posted, Waiting};
+use umbel_durable::store::{ALL_KEYS, Mail, NEVER, Posted, Waiting};
 
 use super::{Actor, Cause, Ledger, Turn};
 use crate::network::Place;
@@ -90,9 +89,9 @@ impl Ledger {
     pub(super) fn check_sequel(&mut self, turn: &Turn, now: i64, catches_up: bool) {
         let Cause::Mail(mail) = &turn.cause else { return };
         let (message, mut posted) = (&mail.message, turn.mail.iter().map(|it| &it.mail));
-        // A new tick has an error only if it keeps the refusal of the previous one.
+        // Only the tick after a refused one begins with an error.
         let follows_refusal =
-            |it: &Mail| !catches_up && it.repeat.is_some() && it.error.is_some() && it.due != NEVER;
+            |it: &Mail| !catches_up && it.repeat.is_some() && it.due != NEVER && it.error.is_some();
         if !turn.is_handled && !posted.clone().any(|it| it.id == mail.id || follows_refusal(it)) {
             let invariant = if mail.repeat.is_some() { "ticks-kept" } else { MAIL_ONCE };
             let what = format_args!("drops {message} after a failed attempt");

@@ -9,6 +9,7 @@ use umbel_durable::store::Deployment;
 use super::error::CopyError;
 use super::table::{Table, texts};
 use crate::lock::Lock;
+use crate::migrate;
 use crate::store::SqlStore;
 
 /// Fails if another connection has the file open, and keeps later ones out. A process that only calls
@@ -27,12 +28,12 @@ const OBJECTS: &str = "SELECT type || ' ' || name FROM sqlite_schema
     WHERE name NOT GLOB 'sqlite_*' AND name <> 'umbel_event_key'
     AND (name = tbl_name OR tbl_name LIKE 'umbel_%') ORDER BY 1";
 
-const MIGRATIONS: &str =
-    "SELECT version || ' of ' || module FROM umbel_migrations WHERE module GLOB 'umbel-durable*'";
+const HAS_STATES: &str =
+    "SELECT name FROM sqlite_schema WHERE type = 'table' AND name = 'umbel_state'";
 
 /// A file that no other connection can use.
 pub(super) struct Source {
-    /// A `Database` would change the file's journal mode, and a store would upgrade its tables.
+    /// A `Database` would change the file's journal mode, and a store would upgrade its tables for good.
     pub(super) connection: AnyConnection,
     _lock: Lock,
 }
@@ -59,20 +60,27 @@ impl Source {
         Ok(Self { connection, _lock: lock })
     }
 
+    /// Gives the store's tables the schema of this release, in the transaction that never commits.
+    pub(super) async fn upgrade(&mut self) -> Result<(), CopyError> {
+        let connection = &mut self.connection;
+        if texts(connection, HAS_STATES).await.map_err(CopyError::unreadable)?.is_empty() {
+            return Err(CopyError::unreadable("the file has no durable actors; check its path"));
+        }
+        let unknown = texts(connection, migrate::UNKNOWN_MIGRATIONS).await;
+        if let Some(newer) = unknown.map_err(CopyError::unreadable)?.first() {
+            let why = format!("this program does not know its migration {newer}; upgrade Umbel");
+            return Err(CopyError::Source(why));
+        }
+        migrate::run_unrecorded(connection).await.map_err(CopyError::unreadable)
+    }
+
     /// Returns the store's tables, and the names of all other objects.
     ///
     /// A new store in memory shows which objects are the store's. So a migration needs no change here.
     pub(super) async fn contents(&mut self) -> Result<(Vec<Table>, Vec<String>), CopyError> {
         let store = SqlStore::open("sqlite::memory:").await?;
         let mut model = store.database().acquire().await.map_err(CopyError::unreadable)?;
-        let (known, mut others) = self.partition(&mut model, OBJECTS).await?;
-        if !known.iter().any(|it| it == "table umbel_state") {
-            return Err(CopyError::unreadable("the file has no durable actors; check its path"));
-        }
-        if let Some(newer) = self.partition(&mut model, MIGRATIONS).await?.1.first() {
-            let why = format!("this program does not know its migration {newer}; upgrade Umbel");
-            return Err(CopyError::Source(why));
-        }
+        let (_, mut others) = self.partition(&mut model, OBJECTS).await?;
         let mut tables = Vec::new();
         for name in texts(&mut model, TABLES).await.map_err(CopyError::unreadable)? {
             let query = format!("SELECT name FROM pragma_table_xinfo('{name}')");

@@ -15,7 +15,6 @@ pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// A table of the store.
 pub(super) struct Table {
     pub(super) name: String,
-    /// The columns that the source has. A source of an earlier release may lack some, or all.
     pub(super) columns: Vec<String>,
     /// The kind whose rows are not copied.
     pub(super) omitted_kind: Option<&'static str>,
@@ -37,9 +36,6 @@ impl Table {
         route: Route,
     ) -> Result<Checksum, CopyError> {
         let mut checksum = Checksum::default();
-        if self.columns.is_empty() {
-            return Ok(checksum);
-        }
         let unreadable = |why| CopyError::Source(format!("{}: {why}", self.name));
         let refused = |why| CopyError::Target(format!("{}: {why}", self.name));
         let insert = self.insert(target).await.map_err(refused)?;

@@ -9,9 +9,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
-use umbel_durable::__private::Heads;
 use umbel_durable::StoreError;
-use umbel_durable::store::{Mailbox, Read, Snapshot};
+use umbel_durable::store::{Heads, Mailbox, Read, Snapshot};
 
 use crate::rows::Row;
 use crate::statement::Argument;

@@ -14,5 +14,5 @@ SELECT format('the role %I lacks the right %s on %s', current_user, privilege, n
     WHERE NOT has_table_privilege(name, privilege)
 UNION ALL
 SELECT format('the role %I lacks the right EXECUTE on %s', current_user, name)
-    FROM unnest('{umbel_flush_1, umbel_claim_1, umbel_read_1, umbel_commit_1, umbel_queues_1}'::text[]) AS name
+    FROM unnest('{umbel_flush_1, umbel_claim_2, umbel_read_2, umbel_commit_4, umbel_queues_2}'::text[]) AS name
     WHERE NOT has_function_privilege(to_regproc(name)::oid, 'EXECUTE')

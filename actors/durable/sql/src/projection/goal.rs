@@ -5,7 +5,7 @@ use umbel_durable::store::SHARDS;
 use umbel_durable::{Cursor, Store, StoreError};
 
 use super::decode;
-use crate::calls::Sql;
+use crate::statement::Sql;
 use crate::store::SqlStore;
 
 const KINDS: &str = "SELECT kind FROM umbel_cursor WHERE name = $1 AND followed <> 0 ORDER BY kind";

@@ -6,8 +6,7 @@ use umbel_durable::StoreError;
 use super::goal::StoredCursor;
 use super::place::EventPlace;
 use super::{ProjectError, decode, encode, unread};
-use crate::calls::Sql;
-use crate::statement::Argument;
+use crate::statement::{Argument, Sql};
 use crate::store::SqlStore;
 
 /// Moves the cursor and writes the record of format 1, unless the projection has gone on. Returns 1 if it has done so.

@@ -1,6 +1,6 @@
 //! The statements for the receipts of published events, and for the copies of those events.
 
-use crate::calls::Sql;
+use crate::statement::Sql;
 
 /// A step of a purge on PostgreSQL that deletes receipts, and hands those of publications over to the kind `$12`.
 ///

@@ -1,6 +1,6 @@
 //! The deletion of a key's rows on SQLite. It has the parameters and the result of `umbel_erase_1`.
 
-use umbel_durable::__private::Part;
+use umbel_durable::store::Part;
 
 /// Expands to a script whose changes see the visited rows as `v`. That is empty unless the shard has the old stamp.
 macro_rules! script {

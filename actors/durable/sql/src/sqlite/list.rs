@@ -9,20 +9,19 @@ use crate::arguments;
 use crate::rows::{Lists, Row};
 use crate::statement::{Argument, Route};
 
-/// Reads the lists, but for mail that the caller has read. The stamps come last, so they are not older than any row.
+/// Reads the lists beside the mail that the caller has read. The stamps come last, so they are not older than any row.
 pub(super) async fn lists(
     connection: &mut AnyConnection,
     read: &Read,
-    mail: Option<Vec<Row>>,
+    mail: Vec<Row>,
 ) -> Result<Lists, sqlx::Error> {
     let shards = if read.mail.is_empty() { sql::READ_STAMPS } else { sql::READ_SHARDS };
     let parts = [
         (!read.states.is_empty()).then_some((0, sql::READ_STATES)),
         (!read.receipts.is_empty()).then_some((1, sql::READ_RECEIPTS)),
-        (!read.mail.is_empty() && mail.is_none()).then_some((2, sql::READ_MAIL)),
     ];
     let mut parts = Vec::from_iter(parts.into_iter().flatten()).into_iter();
-    let mut lists = [Vec::new(), Vec::new(), mail.unwrap_or_default(), Vec::new()];
+    let mut lists = [Vec::new(), Vec::new(), mail, Vec::new()];
     // One request reads all lists. Only its end can cut a list short, and the rest then needs another one.
     'request: while !parts.as_slice().is_empty() {
         let script: String =

@@ -1,4 +1,4 @@
-//! The read of queues on SQLite. It does the work of `umbel_queues_1` in `postgres/queues-1.sql`.
+//! The read of queues on SQLite. It does the work of `umbel_queues_2` in `postgres/functions-3.sql`.
 //!
 //! It needs no transaction: one statement lists the start of a key's queue, and the stamps are read last.
 
@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use umbel_database::sqlx::{self, AnyConnection};
-use umbel_durable::__private::{ALL_KEYS, Queued, Share, merged};
+use umbel_durable::__private::{Queued, start_of};
 use umbel_durable::StoreError;
-use umbel_durable::store::shard_of;
+use umbel_durable::store::{ALL_KEYS, Share, shard_of};
 
 use super::list::{list, lists};
 use super::pool::Pool;
@@ -81,7 +81,7 @@ impl Reader<'_> {
             let rows = list(self.connection, sql::NUMBERED, vec![Argument::list(numbers)]);
             mail = rows.await.map_err(failure)?;
         }
-        let lists = lists(self.connection, read, Some(mail)).await.map_err(failure)?;
+        let lists = lists(self.connection, read, mail).await.map_err(failure)?;
         Ok(Found { lists, paused, stops: self.stops })
     }
 
@@ -146,7 +146,7 @@ impl Reader<'_> {
             let starts: Vec<(usize, usize, Vec<Entry>, Vec<Entry>)> =
                 self.query(sql::STARTS, [Argument::list(keys), limit.into()]).await?;
             for (position, rows_max, plain, timed) in starts {
-                let start = Share { rows_max, ..share }.of(merged(plain, timed));
+                let start = start_of(Share { rows_max, ..share }, plain, timed);
                 queues.insert(position, start.map(|it| it.0).collect::<Vec<_>>());
             }
         }

@@ -1,4 +1,4 @@
-//! The statements of SQLite. They have the parameters and results of the functions in `postgres/1.sql`.
+//! The statements of SQLite. They have the parameters and results of the functions in `postgres/functions-3.sql`.
 //!
 //! `CROSS JOIN` and `INDEXED BY` fix each plan, so statistics of a small table cannot change it. The outer
 //! loop is always the list of the request, which gives the rows their order without a sort.
@@ -10,7 +10,7 @@
 /// Expands to the columns of a row of mail `m`.
 macro_rules! mail {
     () => {
-        "json_array(m.shard, m.due, m.n, m.id, m.sent, m.attempts, m.key, m.name, m.repeat, m.error), m.message"
+        "json_array(m.shard, m.due, m.n, m.id, m.sent, m.attempts, m.key, m.name, m.repeat, m.error, m.meta), m.message"
     };
 }
 
@@ -45,8 +45,8 @@ macro_rules! value {
 }
 
 pub(crate) const CLAIM: &str = "
-    INSERT INTO umbel_shard (kind, shard, stamp, version, events)
-    SELECT $1, value, $3, 1, 0 FROM json_each($2) WHERE true
+    INSERT INTO umbel_shard (kind, shard, stamp, version, events, layout)
+    SELECT $1, value, $3, 1, 0, 3 FROM json_each($2) WHERE true
     ON CONFLICT (kind, shard) DO UPDATE SET stamp = $3, version = version + 1;
     SELECT json_array(shard, version, events)
     FROM json_each($2) w CROSS JOIN umbel_shard WHERE kind = $1 AND shard = w.value";
@@ -70,8 +70,8 @@ pub(super) const TAKE: &str = concat!(
 );
 
 pub(super) const STAMP: &str = "
-    INSERT OR REPLACE INTO umbel_shard (kind, shard, stamp, version, events)
-    SELECT $1, value->>'shard', $2, value->>'version', value->>'events' FROM json_each($3);";
+    INSERT OR REPLACE INTO umbel_shard (kind, shard, stamp, version, events, layout)
+    SELECT $1, value->>'shard', $2, value->>'version', value->>'events', 3 FROM json_each($3);";
 
 pub(super) const FORGET: &str = "
     DELETE FROM umbel_mail WHERE n IN (
@@ -95,17 +95,9 @@ pub(super) const WRITE_STATES: &str = concat!(
 );
 
 pub(super) const POST: &str = concat!(
-    "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, name, repeat, error, message)
+    "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, name, repeat, error, meta, layout, message)
     SELECT value->>'kind', value->>'shard', value->>'due', value->>'id', value->>'sent', value->>'attempts',
-        value->>'key', value->>'name', value->>'repeat', value->>'error', ",
-    value!("message"),
-    " FROM json_each($8);"
-);
-
-pub(super) const POST_WITH_META: &str = concat!(
-    "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, name, repeat, error, meta, message)
-    SELECT value->>'kind', value->>'shard', value->>'due', value->>'id', value->>'sent', value->>'attempts',
-        value->>'key', value->>'name', value->>'repeat', value->>'error', value->>'meta', ",
+        value->>'key', value->>'name', value->>'repeat', value->>'error', value->>'meta', 3, ",
     value!("message"),
     " FROM json_each($8);"
 );
@@ -134,21 +126,6 @@ pub(super) const READ_RECEIPTS: &str = "
     FROM json_each($4) w CROSS JOIN umbel_receipt r INDEXED BY umbel_receipt_id
     WHERE r.kind = $1 AND r.key = w.value->>0 AND r.id = w.value->>1";
 
-/// SQLite has no `LATERAL`, so a subquery passes the numbers of each shard's mail as JSON.
-pub(super) const READ_MAIL: &str = concat!(
-    "SELECT ",
-    mail!(),
-    " FROM json_each($5) w CROSS JOIN json_each((SELECT json_group_array(n) FROM (
-        SELECT * FROM (SELECT n FROM umbel_mail INDEXED BY umbel_mail_due
-            WHERE kind = $1 AND shard = w.value AND due BETWEEN 1 AND $7
-            AND key NOT IN (SELECT value FROM json_each($6)) ORDER BY due, n LIMIT +$8)
-        UNION ALL
-        SELECT * FROM (SELECT n FROM umbel_mail INDEXED BY umbel_mail_due
-            WHERE kind = $1 AND shard = w.value AND due = 0
-            AND key NOT IN (SELECT value FROM json_each($6)) ORDER BY n LIMIT +$8)
-    ))) found CROSS JOIN umbel_mail m WHERE m.n = found.value"
-);
-
 pub(super) const READ_SHARDS: &str = "
     SELECT json_array(
         json((SELECT json_group_array((SELECT stamp FROM umbel_shard WHERE kind = $1 AND shard = w.value))
@@ -163,6 +140,7 @@ pub(super) const READ_STAMPS: &str = "
     SELECT '[' || json_group_array((SELECT stamp FROM umbel_shard WHERE kind = $1 AND shard = w.value)) || ',[]]'
     FROM json_each($2) w";
 
+/// SQLite has no `LATERAL`, so a subquery passes the places of each shard's rows as JSON.
 pub(crate) const EVENTS: &str = "
     SELECT json_group_array(json_array(shard, events)), '' FROM umbel_shard WHERE kind = $1
     UNION ALL
@@ -229,11 +207,11 @@ macro_rules! dead {
     };
 }
 
-pub(crate) const RETRY: &str =
-    concat!(shards!(), "UPDATE umbel_mail SET due = 0, attempts = 0, sent = $4", dead!());
-
-pub(crate) const RETRY_IN_PLACE: &str =
-    concat!(shards!(), "UPDATE umbel_mail SET due = 0, attempts = 0", dead!());
+pub(crate) const RETRY: &str = concat!(
+    shards!(),
+    "UPDATE umbel_mail SET due = 0, attempts = 0, meta = nullif(json_remove(meta, '$.postponed', '$.crashes'), '{}')",
+    dead!()
+);
 
 pub(crate) const DISCARD: &str = concat!(shards!(), "DELETE FROM umbel_mail", dead!());
 
@@ -276,16 +254,12 @@ pub(super) const NEWEST: &str = "
 /// Expands to the retries of the shard and key of `m`.
 macro_rules! retries {
     () => {
-        concat!(
-            " FROM umbel_mail INDEXED BY umbel_mail_retry WHERE kind = $1 AND shard = m.shard AND key = m.key
-            AND due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR ",
-            crate::compat::is_postponed!(sqlite),
-            ") "
-        )
+        " FROM umbel_mail INDEXED BY umbel_mail_retry WHERE kind = $1 AND shard = m.shard AND key = m.key
+            AND due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR meta->>'postponed' IS NOT NULL) "
     };
 }
 
-/// Expands to the result of `umbel_hold_1` for the shard and key of `m`, with 0 for NULL.
+/// Expands to the result of `umbel_hold_2` for the shard and key of `m`, with 0 for NULL.
 macro_rules! hold {
     () => {
         concat!(

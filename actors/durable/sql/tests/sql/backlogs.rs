@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use umbel::database::Database;
 use umbel::database::sqlx::{AssertSqlSafe, Executor, Row};
-use umbel::durable::store::{Lookup, Mail, Read};
+use umbel::durable::store::{Lookup, Mail, Read, Share};
 use umbel::durable::{SqlStore, Store};
-use umbel_durable::__private::Share;
 
-use crate::calls::{KIND, plain};
+use crate::calls::{KIND, all_mail, plain};
 use crate::queues::{SHARE, near, post, reading, rows};
 use crate::site::{Site, options};
 
@@ -18,8 +17,8 @@ async fn add_backlogs(store: &SqlStore, rows: i64) {
     for (key, due, attempts) in [(&keys[0], 0, 0), (&keys[0], 5, 1), (&keys[1], 200, 1)] {
         let insert = format!(
             "WITH RECURSIVE s (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < {rows})
-            INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-            SELECT '{KIND}', 0, {due}, 0, 1, {attempts}, '{key}', '0' FROM s"
+            INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, layout)
+            SELECT '{KIND}', 0, {due}, 0, 1, {attempts}, '{key}', '0', 3 FROM s"
         );
         store.database().pool().execute(AssertSqlSafe(insert)).await.unwrap();
     }
@@ -33,7 +32,7 @@ async fn find_others(store: &SqlStore, id: i64) {
     for (skips, in_order) in [(0, false), (0, true), (1, false), (1, true)] {
         let read = Read { skipped: keys[..skips].to_vec(), ..reading() };
         let share = Share { in_order, ..SHARE };
-        let heads = store.queues().unwrap().read_queues(&read, share).await.unwrap();
+        let heads = store.read_queues(&read, share).await.unwrap();
         let found = BTreeSet::from_iter(rows(&heads).map(|it| &it.mail.key));
         assert_eq!(Vec::from_iter(found), [&keys[0], &keys[2], &keys[3]][skips..]);
     }
@@ -43,7 +42,6 @@ async fn find_others(store: &SqlStore, id: i64) {
     lookup.keys = [0, 2, 3].map(|at| keys[at].clone()).into();
     lookup.ids = [id, id + 1, -1].into();
     assert_eq!(store.waiting(&lookup).await, Ok(vec![id, id + 1]));
-    store.read(&reading()).await.unwrap();
 }
 
 /// Returns the number of the buffers of the mail and its indexes that the store's one connection has read.
@@ -107,7 +105,7 @@ async fn a_long_backlog_adds_few_pages_to_a_read(site: &Site) {
     std::fs::write(path, bytes).unwrap();
     let store = site.open().await;
     find_others(&store, 10).await;
-    assert!(store.read(&Read { skipped: near(1), ..reading() }).await.is_err());
+    assert!(store.mail(&all_mail(KIND)).await.is_err());
 }
 
 fn backlog() -> i64 {

@@ -1,11 +1,14 @@
 //! Calls of a store for the tests of single cases. They are about counters.
 
+use umbel::actors::TraceContext;
 use umbel::durable::store::{
-    Commit, EventRow, Fence, Listing, Mail, Posted, Read, State, Waiting, shard_of,
+    Commit, EventRow, Fence, Listing, Mail, Meta, Posted, Read, State, Waiting, shard_of,
 };
 use umbel::durable::{Store, StoreError};
 
 pub(crate) const KIND: &str = "counter";
+
+pub(crate) const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 /// Claims the shard of a key.
 pub(crate) async fn claim(store: &dyn Store, key: &str, stamp: i64) -> Result<Fence, StoreError> {
@@ -36,7 +39,23 @@ pub(crate) fn after(commit: &Commit) -> Fence {
 
 pub(crate) fn plain(id: i64, key: &str, message: &str) -> Mail {
     let (key, message) = (key.into(), message.into());
-    Mail { id, key, message, name: None, repeat: None, sent: 1, due: 0, attempts: 0, error: None }
+    Mail {
+        id,
+        key,
+        message,
+        name: None,
+        repeat: None,
+        sent: 1,
+        due: 0,
+        attempts: 0,
+        error: None,
+        meta: Meta::default(),
+    }
+}
+
+/// Returns the trace context of the fixture `traced-1.json`.
+pub(crate) fn trace() -> TraceContext {
+    PARENT.parse::<TraceContext>().unwrap().with_state("a=1").unwrap()
 }
 
 /// Reads a counter.

@@ -18,7 +18,7 @@ async fn released() -> Site {
 }
 
 /// Returns the URL of a backup, which no connection has open.
-async fn backup(source: &Site) -> String {
+pub(crate) async fn backup(source: &Site) -> String {
     let path = source.file("the backup.db").unwrap();
     source.execute(&format!("VACUUM INTO '{}'", path.display())).await;
     format!("sqlite:{}", path.display())
@@ -33,7 +33,7 @@ async fn assert_refused(from: &str, site: &Site, reason: &str) {
     assert!(why.contains(reason), "{why}");
 }
 
-async fn sorted(site: &Site, query: &str) -> Vec<String> {
+pub(crate) async fn sorted(site: &Site, query: &str) -> Vec<String> {
     let rows = site.admin.pool().fetch_all(AssertSqlSafe(query)).await.unwrap();
     let mut texts: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
     texts.sort();

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use umbel::durable::store::{
-    Commit, EventRow, Fence, Forgotten, Mail, NEVER, NewReceipt, Posted, Read, Receipt, State,
-    Waiting, shard_of,
+    Commit, EventRow, Fence, Forgotten, Mail, Meta, NEVER, NewReceipt, Posted, Read, Receipt,
+    State, Waiting, shard_of,
 };
+
+use crate::calls::trace;
 
 pub(crate) const KINDS: [&str; 2] = ["order", "Zoë's \\ $1"];
 
@@ -153,6 +155,11 @@ impl Dice {
     }
 
     pub(crate) fn mail(&mut self) -> Mail {
+        let mut meta = Meta::default();
+        meta.trace = self.one_in(4).then(|| Arc::new(trace()));
+        meta.is_buffered = self.one_in(4);
+        meta.is_postponed = self.one_in(8);
+        meta.crashes = [0, 0, 1, 4][self.below(4)];
         Mail {
             id: self.number(),
             key: self.key(),
@@ -163,6 +170,7 @@ impl Dice {
             due: [0, 0, self.time(), self.time(), NEVER][self.below(5)],
             attempts: [0, 3, u32::MAX][self.below(3)],
             error: self.one_in(3).then(|| self.value()),
+            meta,
         }
     }
 }

@@ -1,9 +1,8 @@
 //! The deletion of one actor. `TEST_BACKLOG=1000000` gives it more mail.
 
 use umbel::database::sqlx::Executor;
-use umbel::durable::store::{NEVER, shard_of};
+use umbel::durable::store::{Erase, NEVER, Part, shard_of};
 use umbel::durable::{Cursor, DurableError, Inspection, Keys, StoreError, Which};
-use umbel_durable::__private::{Erase, Part};
 use umbel_testkit::log::Warnings;
 
 use crate::account::{Account, Bank};
@@ -25,8 +24,8 @@ async fn a_purge_empties_all_tables_while_another_key_goes_on(site: &Site) {
     let rows = std::env::var("TEST_BACKLOG").map_or(2400, |it| it.parse().unwrap());
     site.execute(&format!(
         "WITH RECURSIVE s (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < {rows})
-        INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-        SELECT kind, 0, i % 2 * {NEVER}, i, 1, 0, key, '0' FROM s, umbel_pause"
+        INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, layout)
+        SELECT kind, 0, i % 2 * {NEVER}, i, 1, 0, key, '0', 3 FROM s, umbel_pause"
     ))
     .await;
     let seen = accounts.inspect(key).await.unwrap();
@@ -113,7 +112,7 @@ async fn a_locked_row_fails_a_purge_and_no_other_call(site: &Site) {
 on!(sqlite, postgres: a_late_or_repeated_step_deletes_nothing);
 async fn a_late_or_repeated_step_deletes_nothing(site: &Site) {
     let store = site.store().await;
-    let (queues, shard) = (store.queues().unwrap(), shard_of("ada"));
+    let shard = shard_of("ada");
     post(&site.open().await, [plain(1, "ada", "0")]).await;
     store.claim(KIND, &[shard], 7).await.unwrap();
     for (stamp, fresh, result) in
@@ -129,6 +128,6 @@ async fn a_late_or_repeated_step_deletes_nothing(site: &Site) {
             after: (0, 0),
             rows_max: 9,
         };
-        assert_eq!(queues.erase(&step).await.map(|it| it.mail), result);
+        assert_eq!(store.erase(&step).await.map(|it| it.mail), result);
     }
 }

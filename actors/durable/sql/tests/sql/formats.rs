@@ -9,13 +9,14 @@ use umbel::database::Migration;
 use umbel::durable::{Options, SqlStore, Store, Which};
 
 use crate::account::{Account, Bank};
+use crate::calls::{mail, trace};
 use crate::site::Site;
 
 const SQLITE_1: &str = include_str!("formats/1-sqlite.sql");
 const POSTGRES_1: &str = include_str!("formats/1-postgres.sql");
 
 /// The differences of version 2, which are the same on both databases.
-const CHANGES_2: &str = include_str!("formats/2.sql");
+pub(crate) const CHANGES_2: &str = include_str!("formats/2.sql");
 
 const DEAD: &str = "SELECT count(*) FROM umbel_mail WHERE due = 9223372036854775807";
 const PLAIN: &str = "SELECT count(*) FROM umbel_mail WHERE due = 0";
@@ -46,63 +47,100 @@ async fn a_database_of_version_2_opens_with_all_its_contents(site: &Site) {
     check(site, &store).await;
 }
 
-on!(sqlite, postgres: a_database_with_queues_of_version_1_opens_with_all_its_contents);
-async fn a_database_with_queues_of_version_1_opens_with_all_its_contents(site: &Site) {
-    let (script, fixture) = match site.file("") {
-        Some(_) => (
-            include_str!("../../src/sqlite/queues-1.sql"),
-            include_str!("formats/queues-1-sqlite.sql"),
-        ),
-        None => (
-            include_str!("../../src/postgres/queues-1.sql"),
-            include_str!("formats/queues-1-postgres.sql"),
-        ),
-    };
-    load_2(site).await;
-    site.execute(script).await;
-    site.execute(fixture).await;
-    // The fixture has the script's checksum instead of a copy.
-    let migrations = [Migration::new(1, "queues of keys", script)];
-    site.admin.migrate("umbel-durable-queues", &migrations).await.unwrap();
+on!(sqlite, postgres: a_database_of_release_0_1_1_opens_with_all_its_contents);
+async fn a_database_of_release_0_1_1_opens_with_all_its_contents(site: &Site) {
+    load_0_1_1(site).await;
     let store = site.open().await;
-    let queues = store.queues().unwrap();
-    assert_eq!(queues.paused("Export", None, 9).await, Ok(vec!["".into(), "zoe".into()]));
-    assert!(queues.reserve("Export", 1, 1, 0).await.unwrap() > 0);
-    assert_eq!(queues.keep_answers("Export").await, Ok(Some(60_000)));
+    check_queues(&store).await;
     check(site, &store).await;
 }
 
-on!(postgres: a_database_with_commits_of_version_1_opens_with_all_its_contents);
-async fn a_database_with_commits_of_version_1_opens_with_all_its_contents(site: &Site) {
-    let script = include_str!("../../src/postgres/commits-1.sql");
-    load_2(site).await;
-    site.execute(script).await;
-    site.execute(include_str!("formats/commits-1-postgres.sql")).await;
-    let migrations = [Migration::new(1, "packed values", script)];
-    site.admin.migrate("umbel-durable-commits", &migrations).await.unwrap();
-    check(site, &site.open().await).await;
+on!(sqlite, postgres: a_database_of_release_0_1_2_opens_with_all_its_contents);
+async fn a_database_of_release_0_1_2_opens_with_all_its_contents(site: &Site) {
+    load_0_1_2(site).await;
+    let store = site.open().await;
+    check_queues(&store).await;
+    check(site, &store).await;
 }
 
-on!(sqlite, postgres: a_database_with_a_schema_of_version_1_opens_with_all_its_contents);
-async fn a_database_with_a_schema_of_version_1_opens_with_all_its_contents(site: &Site) {
-    let (script, fixture) = match site.file("") {
-        Some(_) => (
-            include_str!("../../src/sqlite/schema-1.sql"),
-            include_str!("formats/schema-1-sqlite.sql"),
-        ),
-        None => (
-            include_str!("../../src/postgres/schema-1.sql"),
-            include_str!("formats/schema-1-postgres.sql"),
-        ),
+on!(sqlite, postgres: a_database_of_version_3_opens_with_all_its_contents);
+async fn a_database_of_version_3_opens_with_all_its_contents(site: &Site) {
+    let parts = match site.file("") {
+        Some(_) => [
+            "ALTER TABLE umbel_mail ADD COLUMN meta TEXT",
+            include_str!("../../src/migrate/sqlite/3.sql"),
+            include_str!("formats/3-sqlite.sql"),
+        ],
+        None => [
+            include_str!("../../src/migrate/postgres/3.sql"),
+            include_str!("../../src/postgres/functions-3.sql"),
+            include_str!("formats/3-postgres.sql"),
+        ],
     };
     load_2(site).await;
-    site.execute(script).await;
-    site.execute(fixture).await;
-    let migrations = [Migration::new(1, "facts about mail", script)];
-    site.admin.migrate("umbel-durable-schema", &migrations).await.unwrap();
-    check(site, &site.open().await).await;
+    // The fixture has the checksum of the scripts instead of a copy.
+    for part in parts {
+        site.execute(part).await;
+    }
+    let store = site.open().await;
+    let meta = mail(&store).await.remove(0).mail.meta;
+    assert_eq!(meta.trace.as_deref(), Some(&trace()));
+    assert_eq!((meta.is_buffered, meta.is_postponed, meta.crashes), (true, true, 2));
+    check(site, &store).await;
 }
 
+async fn check_queues(store: &SqlStore) {
+    assert_eq!(store.paused("Export", None, 9).await, Ok(vec!["".into(), "zoe".into()]));
+    assert!(store.reserve("Export", 1, 1, 0).await.unwrap() > 0);
+    assert_eq!(store.keep_answers("Export").await, Ok(Some(60_000)));
+    assert_eq!(store.purged("Export", &[(3, 0, 9)]).await, Ok(1));
+}
+
+/// Runs a script of an earlier release, and the fixture that has its checksum and its rows.
+async fn add(site: &Site, module: &str, migration: Migration, fixture: &str) {
+    site.execute(migration.sql(site.admin.kind())).await;
+    site.execute(fixture).await;
+    site.admin.migrate(module, &[migration]).await.unwrap();
+}
+
+pub(crate) async fn load_0_1_2(site: &Site) {
+    load_0_1_1(site).await;
+    let meta =
+        Migration::new(1, "facts about mail", include_str!("formats/scripts/schema-1-sqlite.sql"))
+            .on_postgres(include_str!("formats/scripts/schema-1-postgres.sql"));
+    let identity =
+        Migration::new(2, "identity", include_str!("formats/scripts/schema-2-sqlite.sql"))
+            .on_postgres(include_str!("formats/scripts/schema-2-postgres.sql"));
+    let fixture = match site.file("") {
+        Some(_) => include_str!("formats/schema-1-sqlite.sql"),
+        None => include_str!("formats/schema-1-postgres.sql"),
+    };
+    add(site, "umbel-durable-schema", meta, fixture).await;
+    site.admin.migrate("umbel-durable-schema", &[meta, identity]).await.unwrap();
+}
+
+pub(crate) async fn load_0_1_1(site: &Site) {
+    load_2(site).await;
+    let queues =
+        Migration::new(1, "queues of keys", include_str!("formats/scripts/queues-1-sqlite.sql"))
+            .on_postgres(include_str!("formats/scripts/queues-1-postgres.sql"));
+    let fixture = match site.file("") {
+        Some(_) => include_str!("formats/queues-1-sqlite.sql"),
+        None => include_str!("formats/queues-1-postgres.sql"),
+    };
+    add(site, "umbel-durable-queues", queues, fixture).await;
+    if site.file("").is_none() {
+        let commits = Migration::new(
+            1,
+            "packed values",
+            include_str!("formats/scripts/commits-1-postgres.sql"),
+        );
+        add(site, "umbel-durable-commits", commits, include_str!("formats/commits-1-postgres.sql"))
+            .await;
+    }
+}
+
+/// Loads the tables of the commit 0ac809c.
 pub(crate) async fn load_2(site: &Site) {
     load_1(site).await;
     site.execute(CHANGES_2).await;

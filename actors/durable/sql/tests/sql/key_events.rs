@@ -27,9 +27,14 @@ macro_rules! pass_on {
         }
     )*};
 }
-pub(crate) use pass_on;
 
 impl Store for Plain {
+    fn identity(&self) -> i64 {
+        self.0.identity()
+    }
+
+    umbel_testkit::calls_for_keys!(pass_on);
+
     pass_on! {
         claim(kind: &'a str, shards: &'a [u8], stamp: i64) -> Vec<Claimed>;
         read(read: &'a Read) -> Snapshot;
@@ -38,7 +43,7 @@ impl Store for Plain {
         sweep(sweep: &'a Sweep) -> bool;
         states(kind: &'a str, after: Option<&'a str>, limit: usize) -> Vec<(Arc<str>, State)>;
         mail(listing: &'a Listing) -> Vec<Waiting>;
-        retry(kind: &'a str, which: Which, now: i64) -> u64;
+        retry(kind: &'a str, which: Which) -> u64;
         discard(kind: &'a str, which: Which) -> u64;
         survey(now: i64) -> Vec<Backlog>;
     }
@@ -193,7 +198,6 @@ async fn a_role_that_cannot_add_the_index_gets_the_events_of_a_key() {
     let limited = SqlStore::new(database(&format!("{url}&user=app")).await).await.unwrap();
     fill(&limited).await;
     check_bounds(&limited).await;
-    assert!(limited.queues().is_some());
 }
 
 on!(sqlite, postgres, pgbouncer: an_event_keeps_its_exact_text_because_positions_have_its_checksum);

@@ -51,8 +51,7 @@ async fn a_commit_names_the_keys_of_all_locked_rows_and_writes_nothing(site: &Si
         assert_eq!(site.number("SELECT last_value FROM tries").await, tries);
     }
     let locked = before.iter().find(|it| &*it.mail.key == "c").unwrap();
-    let errors = [(locked.place(), 0, Some("skipped".into()))];
-    store.queues().unwrap().set_errors(KIND, &errors).await.unwrap();
+    store.set_crashes(KIND, &[(locked.place(), 0, 1)]).await.unwrap();
     assert_eq!((get(&store, "free").await, mail(&store).await), (Ok(1), before));
 
     let others = set(after(&first), "free", 3, 3);

@@ -29,8 +29,8 @@ async fn a_lookup_finds_recent_mail_without_reading_the_backlog(site: &Site) {
     let store = site.store().await;
     // The id of the second row overflows, so a query fails if it reads that row.
     site.execute(
-        "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-        SELECT 'Job', 0, 0, column1, 0, 0, 'a', '0' FROM (VALUES (1), (-9223372036854775808), (3), (4));
+        "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, layout)
+        SELECT 'Job', 0, 0, column1, 0, 0, 'a', '0', 3 FROM (VALUES (1), (-9223372036854775808), (3), (4));
         ALTER TABLE umbel_mail RENAME id TO stored_id;
         ALTER TABLE umbel_mail ADD id ANY AS (abs(stored_id))",
     )

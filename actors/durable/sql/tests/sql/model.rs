@@ -143,8 +143,8 @@ impl<'a> Twins<'a> {
                 self.list(Listing { kind: kind.into(), only_dead, after, limit }).await;
             }
             21 => {
-                let expected = self.model.retry(kind, which, now);
-                assert_eq!(store.retry(kind, which, now).await, Ok(expected), "seed {seed}");
+                let expected = self.model.retry(kind, which);
+                assert_eq!(store.retry(kind, which).await, Ok(expected), "seed {seed}");
             }
             22 => {
                 let expected = self.model.discard(kind, which);

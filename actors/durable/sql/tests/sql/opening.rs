@@ -34,10 +34,10 @@ on!(sqlite, postgres: tables_of_a_later_release_are_refused);
 async fn tables_of_a_later_release_are_refused(site: &Site) {
     site.open().await;
     let later = "INSERT INTO umbel_migrations (module, version, name, checksum)
-        VALUES ('umbel-durable', 3, 'later', '')";
+        VALUES ('umbel-durable', 4, 'later', '')";
     site.execute(later).await;
     let opened = SqlStore::new(database(&site.url).await).await;
-    assert!(matches!(opened, Err(OpenStoreError::Newer(3))), "{opened:?}");
+    assert!(matches!(opened, Err(OpenStoreError::Newer(4))), "{opened:?}");
 }
 
 on!(postgres: a_database_in_another_encoding_is_refused);
@@ -69,8 +69,8 @@ on!(postgres, pgbouncer: a_sequence_of_mail_is_advanced_only_if_it_is_behind_its
 async fn a_sequence_of_mail_is_advanced_only_if_it_is_behind_its_rows(site: &Site) {
     let post = async |id: i64| {
         let insert = format!(
-            "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-            VALUES ('order', 9, 0, {id}, 1, 0, 'ada', '0')"
+            "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, layout)
+            VALUES ('order', 9, 0, {id}, 1, 0, 'ada', '0', 3)"
         );
         site.open().await;
         site.execute(&insert).await;
@@ -97,7 +97,7 @@ async fn statements_are_prepared_if_no_pooler_shares_the_connection(site: &Site)
     options.connections_max = 1;
     let store = SqlStore::new(Database::open_with(options).await.unwrap()).await.unwrap();
     store.claim("order", &[0], 1).await.unwrap();
-    let prepared = "SELECT 1 FROM pg_prepared_statements WHERE statement LIKE 'SELECT * FROM umbel_claim_1($1,%'";
+    let prepared = "SELECT 1 FROM pg_prepared_statements WHERE statement LIKE 'SELECT * FROM umbel_claim_2($1,%'";
     assert_eq!(store.database().pool().fetch_all(prepared).await.unwrap().len(), 1);
 }
 

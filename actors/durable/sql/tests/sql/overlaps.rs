@@ -59,7 +59,7 @@ async fn thirty_waiting_commits_leave_a_connection_for_reads(site: &Site) {
     let commits = commits(&store, 30).await;
     if site.file("").is_none() {
         // A slow machine can hold the lock for longer than the function would wait.
-        site.execute("ALTER FUNCTION umbel_commit_2 SET lock_timeout = 0").await;
+        site.execute("ALTER FUNCTION umbel_commit_4 SET lock_timeout = 0").await;
     }
     let locker = hold(site, "UPDATE umbel_shard SET events = 0").await;
     join!(biased; commit_all(&store, &commits), async {

@@ -3,8 +3,7 @@
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use umbel::durable::Store;
-use umbel::durable::store::{Commit, Mail, NEVER, Posted, Read};
-use umbel_durable::__private::{ALL_KEYS, Heads};
+use umbel::durable::store::{ALL_KEYS, Commit, Heads, Mail, NEVER, Posted, Read};
 
 use crate::calls::{KIND, plain};
 use crate::queues::{SHARE, near, reading};
@@ -12,8 +11,7 @@ use crate::site::Site;
 
 /// Gives each of some kinds another sort of mail. Returns their polls, and the results of ordinary reads.
 async fn kinds(store: &dyn Store) -> (Vec<Read>, Vec<Heads>) {
-    let queues = store.queues().unwrap();
-    queues.pause("paused", ALL_KEYS).await.unwrap();
+    store.pause("paused", ALL_KEYS).await.unwrap();
     let (mut reads, mut expected) = (Vec::new(), Vec::new());
     for (kind, due) in [
         ("first", 0),
@@ -23,20 +21,19 @@ async fn kinds(store: &dyn Store) -> (Vec<Read>, Vec<Heads>) {
         ("it's $1", 101),
         ("dead", NEVER),
     ] {
-        queues.join_polls();
+        store.join_polls();
         store.claim(kind, &[0, 5], due).await.unwrap();
         let mail = vec![Posted { kind, mail: Mail { due, ..plain(0, &near(1)[0], "0") } }];
         store.commit(&Commit { kind, mail, ..Commit::default() }).await.unwrap();
         let read = Read { kind, stamps: vec![0, 1, 5], mail: vec![5, 0], ..reading() };
-        expected.push(queues.read_queues(&read, SHARE).await.unwrap());
+        expected.push(store.read_queues(&read, SHARE).await.unwrap());
         reads.push(read);
     }
     (reads, expected)
 }
 
 async fn poll_all(store: &dyn Store, reads: &[Read]) -> Vec<Heads> {
-    let queues = store.queues().unwrap();
-    let results = join_all(reads.iter().map(|it| queues.poll(it, SHARE))).await;
+    let results = join_all(reads.iter().map(|it| store.poll(it, SHARE))).await;
     results.into_iter().map(Result::unwrap).collect()
 }
 
@@ -45,7 +42,7 @@ async fn simultaneous_polls_equal_reads_also_beside_a_stalled_poll(site: &Site) 
     let store = &*site.store().await;
     let (reads, expected) = kinds(store).await;
     assert_eq!(poll_all(store, &reads).await, expected);
-    let mut stalled = store.queues().unwrap().poll(&reads[0], SHARE);
+    let mut stalled = store.poll(&reads[0], SHARE);
     drop((&mut stalled).now_or_never());
     assert_eq!(poll_all(store, &reads).await, expected);
     drop(stalled);
@@ -55,13 +52,12 @@ async fn simultaneous_polls_equal_reads_also_beside_a_stalled_poll(site: &Site) 
 on!(postgres: idle_kinds_that_poll_together_make_no_reads_of_their_own);
 async fn idle_kinds_that_poll_together_make_no_reads_of_their_own(site: &Site) {
     let store = site.open().await;
-    let queues = store.queues().unwrap();
-    assert_eq!(queues.join_polls().unwrap(), queues.join_polls().unwrap());
-    site.execute("DROP FUNCTION umbel_read_1").await;
+    assert_eq!(store.join_polls().unwrap(), store.join_polls().unwrap());
+    site.execute("DROP FUNCTION umbel_read_2").await;
     let reads = ["a", "b", "c"].map(|kind| Read { kind, ..reading() });
     // On a slow machine, a poll may give up its wait and read by itself.
     loop {
-        let results = join_all(reads.iter().map(|it| queues.poll(it, SHARE))).await;
+        let results = join_all(reads.iter().map(|it| store.poll(it, SHARE))).await;
         results[0].as_ref().expect("the first poll waits for no other");
         if results[2].is_ok() {
             break;
@@ -79,7 +75,7 @@ async fn a_read_of_one_stamp_shows_the_last_claim_of_its_shard(site: &Site) {
         if let Some(stamp) = stamp {
             store.claim(KIND, &[5], stamp).await.unwrap();
         }
-        let heads = store.queues().unwrap().read_queues(&read, SHARE).await.unwrap();
+        let heads = store.read_queues(&read, SHARE).await.unwrap();
         assert_eq!(heads.snapshot.stamps, [stamp]);
     }
 }

@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use umbel::durable::store::{
-    Commit, Committed, LIST_BYTES, Mail, NEVER, NewReceipt, Posted, Read, Receipt, Waiting,
-    shard_of,
+    ALL_KEYS, Commit, Committed, Heads, LIST_BYTES, Mail, NEVER, NewReceipt, Posted, Read, Receipt,
+    Share, Waiting, shard_of,
 };
 use umbel::durable::{Store, StoreError, VALUE_BYTES_MAX, Which};
-use umbel_durable::__private::{ALL_KEYS, Heads, POSTPONED, Share};
 
-use crate::calls::{KIND, all_mail, mail, plain};
+use crate::calls::{KIND, all_mail, mail, plain, trace};
 use crate::dice::{Dice, KINDS};
 use crate::site::Site;
 
@@ -39,10 +38,8 @@ pub(crate) fn rows(heads: &Heads) -> impl Iterator<Item = &Waiting> {
 
 /// Returns the queue of a key as the contract defines it. `all` is in the order of its places.
 fn queue<'a>(all: &'a [Waiting], key: &str, now: i64, share: Share) -> Vec<&'a Waiting> {
-    let is_retry = |it: &Mail| {
-        let is_postponed = it.error.as_ref().is_some_and(|it| it.starts_with(POSTPONED));
-        (1..NEVER).contains(&it.due) && (it.attempts > 0 || is_postponed)
-    };
+    let is_retry =
+        |it: &Mail| (1..NEVER).contains(&it.due) && (it.attempts > 0 || it.meta.is_postponed);
     let own = all.iter().filter(|it| &*it.mail.key == key);
     let is_held = share.in_order && own.clone().any(|it| is_retry(&it.mail));
     let due = own.filter(|it| it.mail.due <= now && (!is_held || is_retry(&it.mail)));
@@ -58,7 +55,7 @@ fn queue<'a>(all: &'a [Waiting], key: &str, now: i64, share: Share) -> Vec<&'a W
 
 async fn check(store: &dyn Store, read: &Read, share: Share, paused: &BTreeSet<Arc<str>>) {
     let all = store.mail(&all_mail(read.kind)).await.unwrap();
-    let mut heads = store.queues().unwrap().read_queues(read, share).await.unwrap();
+    let mut heads = store.read_queues(read, share).await.unwrap();
     let context = format!("{read:?}, {share:?}, {paused:?}");
     for key in BTreeSet::from_iter(all.iter().map(|it| &it.mail.key)) {
         let found = Vec::from_iter(rows(&heads).filter(|it| it.mail.key == *key));
@@ -88,13 +85,12 @@ async fn check(store: &dyn Store, read: &Read, share: Share, paused: &BTreeSet<A
         let mut own = mailbox.plain.drain(..).chain(mailbox.timed.drain(..));
         assert!(own.all(|it| it.place().shard == *shard), "{context}");
     }
-    assert_eq!(Ok(heads.snapshot), store.read(&Read { mail_max: 0, ..read.clone() }).await);
+    assert_eq!(Ok(heads.snapshot), store.read(read).await);
 }
 
 on!(model, sqlite, postgres, pgbouncer: random_reads_bring_the_starts_of_queues);
 async fn random_reads_bring_the_starts_of_queues(site: &Site) {
     let store = &*site.store().await;
-    let queues = store.queues().unwrap();
     let mut dice = Dice::new(1);
     let mut pauses = BTreeMap::<_, BTreeSet<Arc<str>>>::new();
     store.claim(KINDS[0], &dice.all_shards(), 7).await.unwrap();
@@ -114,23 +110,23 @@ async fn random_reads_bring_the_starts_of_queues(site: &Site) {
             mail.attempts = dice.one_in(6).into();
         }
         assert!(matches!(store.commit(&commit).await, Ok(_) | Err(StoreError::Rejected(_))));
-        // `set_errors` skips rows that are locked.
+        // `set_crashes` skips rows that are locked.
         site.until_unlocked().await;
-        change_errors(store, kind, &mut dice).await;
+        change_crashes(store, kind, &mut dice).await;
 
         let paused = pauses.entry(kind).or_default();
         let key =
             if dice.one_in(12) || paused.contains(ALL_KEYS) { ALL_KEYS.into() } else { dice.key() };
         if dice.one_in(3) {
-            queues.pause(kind, &key).await.unwrap();
+            store.pause(kind, &key).await.unwrap();
             paused.insert(key);
         } else {
-            queues.resume(kind, &key).await.unwrap();
+            store.resume(kind, &key).await.unwrap();
             paused.remove(&key);
         }
         let after = dice.one_in(2).then(|| dice.key());
         let page = paused.iter().filter(|it| Some(*it) > after.as_ref()).take(3).cloned();
-        assert_eq!(queues.paused(kind, after.as_deref(), 3).await, Ok(page.collect()));
+        assert_eq!(store.paused(kind, after.as_deref(), 3).await, Ok(page.collect()));
 
         for in_order in [false, true, false, true] {
             let share = Share { rows_max: 1 + dice.below(6), bytes: 1 + dice.below(80), in_order };
@@ -140,23 +136,21 @@ async fn random_reads_bring_the_starts_of_queues(site: &Site) {
     }
 }
 
-async fn change_errors(store: &dyn Store, kind: &str, dice: &mut Dice) {
+async fn change_crashes(store: &dyn Store, kind: &str, dice: &mut Dice) {
     let mut expected = store.mail(&all_mail(kind)).await.unwrap();
-    let choices =
-        [None, Some(format!("{POSTPONED}1s")), Some(POSTPONED.to_uppercase()), Some("7".into())];
-    let mut errors = Vec::new();
+    let mut counts = Vec::new();
     for it in &mut expected {
-        let error = dice.pick(&choices).flatten().map(Arc::from);
+        let crashes = [0, 1, 4][dice.below(3)];
         match dice.below(12) {
-            0 => errors.push((it.place(), it.mail.id ^ 1, error)),
+            0 => counts.push((it.place(), it.mail.id ^ 1, crashes)),
             1 => {
-                errors.push((it.place(), it.mail.id, error.clone()));
-                it.mail.error = error;
+                counts.push((it.place(), it.mail.id, crashes));
+                it.mail.meta.crashes = crashes;
             }
             _ => {}
         }
     }
-    store.queues().unwrap().set_errors(kind, &errors).await.unwrap();
+    store.set_crashes(kind, &counts).await.unwrap();
     assert_eq!(store.mail(&all_mail(kind)).await, Ok(expected));
 }
 
@@ -174,13 +168,13 @@ async fn no_key_starves_among_skipped_and_held_ones(site: &Site) {
     let read = Read { skipped: skipped.to_vec(), ..reading() };
     let mut found = BTreeSet::new();
     for _ in 0..3 {
-        let heads = store.queues().unwrap().read_queues(&read, SHARE).await.unwrap();
+        let heads = store.read_queues(&read, SHARE).await.unwrap();
         found.extend(rows(&heads).map(|it| it.mail.key.clone()));
     }
     assert_eq!(Vec::from_iter(&found), free);
     post(store, [plain(7, free[1], "0")]).await;
     for _ in 0..3 {
-        let heads = store.queues().unwrap().read_queues(&read, SHARE).await.unwrap();
+        let heads = store.read_queues(&read, SHARE).await.unwrap();
         assert!(rows(&heads).any(|it| it.mail.key == *free[1]), "new mail waits for no search");
     }
 }
@@ -193,7 +187,7 @@ async fn keys_with_backlogs_take_turns_also_if_none_is_skipped(site: &Site) {
     let read = Read { mail_max: 8, ..reading() };
     let mut found = BTreeSet::new();
     for _ in 0..5 {
-        let heads = store.queues().unwrap().read_queues(&read, SHARE).await.unwrap();
+        let heads = store.read_queues(&read, SHARE).await.unwrap();
         assert!(rows(&heads).count() <= 2 * read.mail_max);
         found.extend(rows(&heads).map(|it| it.mail.key.clone()));
     }
@@ -210,7 +204,7 @@ async fn a_read_that_is_cut_leaves_no_gap_in_a_queue(site: &Site) {
     post(store, (1..=fitting + 2).map(letter)).await;
     let share = Share { rows_max: 64, bytes: usize::MAX, in_order: false };
     let read = Read { mail: vec![0, 1], ..reading() };
-    let heads = store.queues().unwrap().read_queues(&read, share).await.unwrap();
+    let heads = store.read_queues(&read, share).await.unwrap();
     assert_eq!(BTreeSet::from_iter(rows(&heads).map(|it| it.mail.id)), (1..=fitting).collect());
     assert_eq!(heads.snapshot.mail.len(), 1);
 }
@@ -220,7 +214,7 @@ async fn reservations_of_several_processes_follow_each_other(site: &Site) {
     const DAY: i64 = 86_400_000_000;
     let stores = [site.store().await, site.store().await];
     let reserve = async |at: usize, kind, days| {
-        let wait = stores[at % 2].queues().unwrap().reserve(kind, 5, DAY, days * DAY).await;
+        let wait = stores[at % 2].reserve(kind, 5, DAY, days * DAY).await;
         (wait.unwrap() + DAY / 2) / DAY
     };
     let mut days = join_all((0..6).map(|at| reserve(at, KIND, 3))).await;
@@ -247,21 +241,27 @@ async fn a_commit_without_shards_stores_its_mail_once_for_a_receipt(site: &Site)
 on!(model, sqlite, postgres, pgbouncer: a_kind_has_the_last_time_that_was_set_for_its_answers);
 async fn a_kind_has_the_last_time_that_was_set_for_its_answers(site: &Site) {
     let store = site.store().await;
-    let queues = store.queues().unwrap();
     for ms in [i64::MAX, 5] {
-        queues.set_keep_answers(KIND, ms).await.unwrap();
-        assert_eq!(queues.keep_answers(KIND).await, Ok(Some(ms)));
+        store.set_keep_answers(KIND, ms).await.unwrap();
+        assert_eq!(store.keep_answers(KIND).await, Ok(Some(ms)));
     }
-    assert_eq!(queues.keep_answers("other").await, Ok(None));
+    assert_eq!(store.keep_answers("other").await, Ok(None));
 }
 
-on!(model, sqlite, postgres, pgbouncer: a_dead_letter_that_is_retried_in_place_keeps_its_time);
-async fn a_dead_letter_that_is_retried_in_place_keeps_its_time(site: &Site) {
+on!(model, sqlite, postgres, pgbouncer: a_dead_letter_that_is_retried_keeps_its_time_and_its_trace_and_loses_its_crashes);
+async fn a_dead_letter_that_is_retried_keeps_its_time_and_its_trace_and_loses_its_crashes(
+    site: &Site,
+) {
     let store = &*site.store().await;
-    let letters = [1, 2, 3].map(|id| Mail { sent: id, ..plain(id, "a", "0") });
-    post(store, letters.clone().map(|it| Mail { due: NEVER, attempts: 3, ..it })).await;
+    let mut letters = [1, 2, 3].map(|id| Mail { sent: id, ..plain(id, "a", "0") });
+    letters[0].meta.trace = Some(Arc::new(trace()));
+    let dead = letters.clone().map(|mut it| {
+        it.meta.crashes = 4;
+        Mail { due: NEVER, attempts: 3, ..it }
+    });
+    post(store, dead).await;
     for (which, count) in [(Which::One(2), 1), (Which::All, 2), (Which::All, 0)] {
-        assert_eq!(store.queues().unwrap().retry_in_place(KIND, which).await, Ok(count));
+        assert_eq!(store.retry(KIND, which).await, Ok(count));
     }
     assert_eq!(Vec::from_iter(mail(store).await.into_iter().map(|it| it.mail)), letters);
 }
@@ -269,10 +269,9 @@ async fn a_dead_letter_that_is_retried_in_place_keeps_its_time(site: &Site) {
 on!(sqlite, postgres, pgbouncer: one_call_finds_the_kinds_that_have_pauses);
 async fn one_call_finds_the_kinds_that_have_pauses(site: &Site) {
     let store = site.open().await;
-    let queues = store.queues().unwrap();
     for (kind, key) in [("a", "1"), ("a", "2"), ("c'", ALL_KEYS), ("d", "1")] {
-        queues.pause(kind, key).await.unwrap();
+        store.pause(kind, key).await.unwrap();
     }
     let kinds = ["a", "b", "c'"].map(String::from);
-    assert_eq!(queues.with_pauses(kinds.into()).await.unwrap(), ["a", "c'"]);
+    assert_eq!(store.with_pauses(kinds.into()).await.unwrap(), ["a", "c'"]);
 }

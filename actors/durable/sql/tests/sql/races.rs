@@ -30,7 +30,7 @@ async fn a_commit_during_a_claim_waits_and_is_refused(site: &Site) {
     let store = &*site.store().await;
     let commit = set(claim(store, "a", 1).await.unwrap(), "a", 5, 3);
     let (mut claiming, shard) = (site.admin.begin().await.unwrap(), shard_of("a"));
-    let sql = format!("SELECT umbel_claim_1('{KIND}', '[{shard}]', 2)");
+    let sql = format!("SELECT umbel_claim_2('{KIND}', '[{shard}]', 2)");
     claiming.execute(AssertSqlSafe(sql)).await.unwrap();
     let (committed, ()) = join!(store.commit(&commit), async {
         site.until_blocked(1).await;

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use umbel::database::sqlx::{AnyConnection, Connection, Executor};
 use umbel::durable::store::{Commit, Committed, NewReceipt, Read, Receipt, SHARDS, State};
-use umbel::durable::{SqlStore, Store, StoreError};
+use umbel::durable::{SqlStore, Store};
 
 use crate::calls::{KIND, claim, mail, set};
-use crate::locks::hold;
 use crate::site::{Site, database};
 
 fn value(number: i64, repeats: usize) -> Arc<str> {
@@ -52,15 +51,4 @@ async fn a_file_in_utf_16_keeps_its_values(site: &Site) {
     connection.execute("PRAGMA encoding = 'UTF-16'; CREATE TABLE own (n)").await.unwrap();
     connection.close().await.unwrap();
     round_trip(&SqlStore::new(database(&url).await).await.unwrap(), 1).await;
-}
-
-on!(postgres, pgbouncer: a_store_that_loses_the_newer_function_commits_and_names_locked_rows);
-async fn a_store_that_loses_the_newer_function_commits_and_names_locked_rows(site: &Site) {
-    let store = site.open().await;
-    round_trip(&store, 1).await;
-    site.execute("DROP FUNCTION umbel_commit_2").await;
-    round_trip(&store, 2).await;
-    let commit = set(claim(&store, "a", 0).await.unwrap(), "a", 0, 3);
-    let _locker = hold(site, "SELECT 1 FROM umbel_state FOR UPDATE").await;
-    assert_eq!(store.commit(&commit).await, Err(StoreError::Locked(vec!["a".into()])));
 }

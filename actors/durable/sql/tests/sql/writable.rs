@@ -30,7 +30,7 @@ async fn the_check_names_a_read_only_setting_and_each_missing_right() {
         ("DELETE ON umbel_mail", "DELETE on umbel_mail"),
         ("INSERT ON umbel_receipt", "INSERT on umbel_receipt"),
         ("INSERT ON umbel_event", "INSERT on umbel_event"),
-        ("EXECUTE ON FUNCTION umbel_claim_1", "EXECUTE on umbel_claim_1"),
+        ("EXECUTE ON FUNCTION umbel_claim_2", "EXECUTE on umbel_claim_2"),
         ("USAGE ON SCHEMA public", "umbel_shard"),
     ] {
         execute(&format!("REVOKE {right} FROM clerk, PUBLIC")).await;

@@ -71,23 +71,12 @@ impl Tables {
     pub fn read(&self, read: &Read) -> Snapshot {
         let empty = Kind::default();
         let kind = self.kinds.get(read.kind).unwrap_or(&empty);
-        let (mut of_states, mut of_receipts, mut of_mail) = <(Budget, Budget, Budget)>::default();
+        let (mut of_states, mut of_receipts) = <(Budget, Budget)>::default();
         let states = read.states.iter().map(|key| kind.states.get(key).cloned());
         let receipts = read.receipts.iter().map(|id| Some(kind.receipts.get(id)?.0.clone()));
-        let skipped: BTreeSet<_> = read.skipped.iter().collect();
         let mailbox = |&shard| {
-            let has_room = of_mail.takes(0);
-            let mut list = |due| {
-                let rows = kind.due(shard, due).filter(|it| !skipped.contains(&it.mail.key));
-                let rows = rows.take(read.mail_max);
-                rows.take_while(|it| of_mail.takes(it.mail.message.len())).collect()
-            };
-            let next = kind.due(shard, read.now + 1..=NEVER - 1).next().map(|it| it.mail.due);
-            has_room.then(|| Mailbox {
-                timed: list(1..=read.now),
-                plain: list(0..=0),
-                next_due: next,
-            })
+            let next = kind.due(shard, read.now + 1..=NEVER - 1).next();
+            Mailbox { next_due: next.map(|it| it.mail.due), ..Mailbox::default() }
         };
         Snapshot {
             stamps: read.stamps.iter().map(|it| Some(kind.shards.get(it)?.stamp)).collect(),
@@ -97,7 +86,7 @@ impl Tables {
             receipts: receipts
                 .take_while(|it| of_receipts.takes(it.as_ref().map_or(0, |it| it.answer.len())))
                 .collect(),
-            mail: read.mail.iter().map_while(mailbox).collect(),
+            mail: read.mail.iter().map(mailbox).collect(),
         }
     }
 
@@ -152,7 +141,6 @@ impl Tables {
         rows
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn key_events(&self, read: &KeyRead) -> KeyEvents {
         let Some(kind) = self.kinds.get(read.kind) else { return read.result(0, 0, []) };
@@ -205,18 +193,12 @@ impl Tables {
         mail.take(listing.limit).take_while(|it| budget.takes(it.mail.message.len())).collect()
     }
 
-    pub fn retry(&mut self, kind: &str, which: Which, now: i64) -> u64 {
-        self.make_due(kind, which, Some(now))
-    }
-
-    fn make_due(&mut self, kind: &str, which: Which, sent: Option<i64>) -> u64 {
+    pub fn retry(&mut self, kind: &str, which: Which) -> u64 {
         let kind = self.kind_mut(kind);
         let dead = kind.take_dead(which);
         for Waiting { n, mail } in &dead {
-            kind.insert(
-                *n,
-                Mail { due: 0, attempts: 0, sent: sent.unwrap_or(mail.sent), ..mail.clone() },
-            );
+            let meta = mail.meta.renewed();
+            kind.insert(*n, Mail { due: 0, attempts: 0, meta, ..mail.clone() });
         }
         dead.len() as u64
     }

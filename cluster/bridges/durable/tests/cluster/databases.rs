@@ -461,8 +461,8 @@ async fn a_malformed_result_fails_a_call_an_opening_and_the_start_of_a_log_as_no
     let store = SqlStore::open(url.as_str()).await.unwrap();
     let a = cluster.member("a", &[], &store).await.unwrap();
     let empty_reads = "DO $$ BEGIN EXECUTE format(
-        'CREATE OR REPLACE FUNCTION umbel_read_1(%s) RETURNS %s LANGUAGE plpgsql AS ''BEGIN END''',
-        pg_get_function_arguments('umbel_read_1'::regproc), pg_get_function_result('umbel_read_1'::regproc)); END $$";
+        'CREATE OR REPLACE FUNCTION umbel_read_2(%s) RETURNS %s LANGUAGE plpgsql AS ''BEGIN END''',
+        pg_get_function_arguments('umbel_read_2'::regproc), pg_get_function_result('umbel_read_2'::regproc)); END $$";
     execute(&store, empty_reads).await;
     let why = SqlStore::open(url.as_str()).await.unwrap_err().to_string();
     assert!(why.contains("malformed"), "{why}");

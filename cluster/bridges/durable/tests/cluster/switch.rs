@@ -25,67 +25,33 @@ impl Switch {
 }
 
 macro_rules! pass_on {
-    ($switch:ident.$method:ident($($argument:expr),*)) => {
-        match $switch.0.lock().clone() {
-            Some(store) => Box::pin(async move { store.$method($($argument),*).await }),
-            None => Box::pin(ready(Err(StoreError::Unavailable("it is down".into())))),
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        fn $name<'a>(&'a self, $($argument: $type),*) -> Stored<'a, $result> {
+            match self.0.lock().clone() {
+                Some(store) => Box::pin(async move { store.$name($($argument),*).await }),
+                None => Box::pin(ready(Err(StoreError::Unavailable("it is down".into())))),
+            }
         }
-    };
+    )*};
 }
 
 impl Store for Switch {
-    fn claim<'a>(
-        &'a self,
-        kind: &'a str,
-        shards: &'a [u8],
-        stamp: i64,
-    ) -> Stored<'a, Vec<Claimed>> {
-        pass_on!(self.claim(kind, shards, stamp))
+    fn identity(&self) -> i64 {
+        0
     }
 
-    fn read<'a>(&'a self, read: &'a Read) -> Stored<'a, Snapshot> {
-        pass_on!(self.read(read))
+    pass_on! {
+        claim(kind: &'a str, shards: &'a [u8], stamp: i64) -> Vec<Claimed>;
+        read(read: &'a Read) -> Snapshot;
+        commit(commit: &'a Commit) -> Committed;
+        events(kind: &'a str, after: &'a [u64; SHARDS], limit: usize) -> EventRows;
+        sweep(sweep: &'a Sweep) -> bool;
+        states(kind: &'a str, after: Option<&'a str>, limit: usize) -> Vec<(Arc<str>, State)>;
+        mail(listing: &'a Listing) -> Vec<Waiting>;
+        retry(kind: &'a str, which: Which) -> u64;
+        discard(kind: &'a str, which: Which) -> u64;
+        survey(now: i64) -> Vec<Backlog>;
     }
 
-    fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
-        pass_on!(self.commit(commit))
-    }
-
-    fn events<'a>(
-        &'a self,
-        kind: &'a str,
-        after: &'a [u64; SHARDS],
-        limit: usize,
-    ) -> Stored<'a, EventRows> {
-        pass_on!(self.events(kind, after, limit))
-    }
-
-    fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool> {
-        pass_on!(self.sweep(sweep))
-    }
-
-    fn states<'a>(
-        &'a self,
-        kind: &'a str,
-        after: Option<&'a str>,
-        limit: usize,
-    ) -> Stored<'a, Vec<(Arc<str>, State)>> {
-        pass_on!(self.states(kind, after, limit))
-    }
-
-    fn mail<'a>(&'a self, listing: &'a Listing) -> Stored<'a, Vec<Waiting>> {
-        pass_on!(self.mail(listing))
-    }
-
-    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
-        pass_on!(self.retry(kind, which, now))
-    }
-
-    fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
-        pass_on!(self.discard(kind, which))
-    }
-
-    fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
-        pass_on!(self.survey(now))
-    }
+    umbel_testkit::calls_for_keys!(pass_on);
 }

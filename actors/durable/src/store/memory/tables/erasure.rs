@@ -4,7 +4,7 @@ use super::{Kind, Tables};
 use crate::store::queues::{Erase, Erased, Numbers, Part};
 use crate::store::{NEVER, StoreError, Which, shard_of};
 
-#[doc(hidden)]
+#[expect(missing_docs, reason = "`Store` describes each of them")]
 impl Tables {
     pub fn erase(&mut self, erase: &Erase) -> Result<Erased, StoreError> {
         let (kind, shard) = (self.kind_mut(erase.kind), shard_of(&erase.key));

@@ -5,15 +5,14 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use super::{Budget, Kind, Tables};
-use crate::store::queues::{ALL_KEYS, Heads, NewError, Share, merged};
-use crate::store::{Mailbox, NEVER, Place, Read, Waiting, Which, shard_of};
+use crate::store::queues::{ALL_KEYS, Crashes, Heads, Share, merged, start_of};
+use crate::store::{Mailbox, NEVER, Place, Read, Waiting, shard_of};
 
-#[doc(hidden)]
+#[expect(missing_docs, reason = "`Store` describes each of them")]
 impl Tables {
     #[must_use]
     pub fn read_queues(&self, read: &Read, share: Share) -> Heads {
-        let snapshot = self.read(&Read { mail_max: 0, ..read.clone() });
-        let mut heads = Heads { snapshot, ..Heads::default() };
+        let mut heads = Heads { snapshot: self.read(read), ..Heads::default() };
         let Some(kind) = self.kinds.get(read.kind) else { return heads };
         if kind.paused.contains(ALL_KEYS) {
             return Heads { paused: vec![ALL_KEYS.into()], ..heads };
@@ -88,17 +87,13 @@ impl Tables {
         wait
     }
 
-    pub fn set_errors(&mut self, kind: &str, errors: &[NewError]) {
+    pub fn set_crashes(&mut self, kind: &str, counts: &[Crashes]) {
         let all = &mut self.kind_mut(kind).mail;
-        for (place, id, error) in errors {
+        for (place, id, crashes) in counts {
             if let Some(mail) = all.get_mut(place).filter(|it| it.id == *id) {
-                mail.error.clone_from(error);
+                mail.meta.crashes = *crashes;
             }
         }
-    }
-
-    pub fn retry_in_place(&mut self, kind: &str, which: Which) -> u64 {
-        self.make_due(kind, which, None)
     }
 
     pub fn set_keep_answers(&mut self, kind: &str, ms: i64) {
@@ -145,6 +140,6 @@ impl Kind {
         };
         let is_held = share.in_order && due(1..=NEVER - 1).any(|it| it.mail.is_retry());
         let timed = due(1..=now).filter(|it| !is_held || it.mail.is_retry());
-        share.of(merged(due(0..=0).take_while(|_| !is_held), timed)).collect()
+        start_of(share, due(0..=0).take_while(|_| !is_held), timed).collect()
     }
 }

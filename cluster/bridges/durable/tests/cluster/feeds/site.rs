@@ -21,7 +21,6 @@ use umbel::durable::{
 use umbel::live::{Feed, FeedError, Position, Recorded};
 use umbel::ownership::Ownership;
 use umbel::{Node, System};
-use umbel_durable::__private::Queues;
 use umbel_testkit::clock::Paused;
 
 /// A time that no passing test waits.
@@ -191,6 +190,14 @@ pub(super) struct Faults {
     pub(super) loses_outcomes: AtomicBool,
 }
 
+macro_rules! pass_on {
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        fn $name<'a>(&'a self, $($argument: $type),*) -> Stored<'a, $result> {
+            self.0.$name($($argument),*)
+        }
+    )*};
+}
+
 impl Store for Faulty {
     fn key_events<'a>(&'a self, read: &'a KeyRead) -> Stored<'a, KeyEvents> {
         Box::pin(async move {
@@ -264,8 +271,8 @@ impl Store for Faulty {
         self.0.mail(listing)
     }
 
-    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
-        self.0.retry(kind, which, now)
+    fn retry<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        self.0.retry(kind, which)
     }
 
     fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
@@ -276,7 +283,9 @@ impl Store for Faulty {
         self.0.survey(now)
     }
 
-    fn queues(&self) -> Option<&dyn Queues> {
-        self.0.queues()
+    fn identity(&self) -> i64 {
+        self.0.identity()
     }
+
+    umbel_testkit::calls_for_keys!(pass_on);
 }

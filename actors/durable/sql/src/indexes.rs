@@ -1,26 +1,36 @@
-//! The indexes of mail and of events by their key. They are in no migration, because a store must open while they are built.
+//! The indexes of mail and of events by their key. They are in no migration, because PostgreSQL builds them concurrently.
+//!
+//! A store opens only when the mail has its indexes. That of the events slows each insert, so only a read of one key's
+//! events adds it.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
+use umbel_actors::__private::task;
 use umbel_database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor, Row as _};
-use umbel_database::{Database, DatabaseKind, OperationError};
+use umbel_database::{AcquireError, Database, DatabaseKind, OperationError};
 
-use crate::compat::is_postponed;
+use crate::error::OpenStoreError;
+
+/// The attempt to index the events, and the pause after it.
+#[derive(Default)]
+pub(crate) struct EventIndexing(Mutex<Option<JoinHandle<()>>>);
 
 /// A table with further indexes.
 #[derive(Clone, Copy)]
-pub(super) struct Table {
+struct Table {
     name: &'static str,
     /// The name of each index, and its definitions for PostgreSQL and for SQLite. Another definition needs another name.
     ///
-    /// No statement of `postgres/1.sql` implies one of the conditions, so those keep their plans.
+    /// On PostgreSQL, only the statements that need an index imply its condition, so the others keep their plans.
     indexes: &'static [(&'static str, &'static str, &'static str)],
 }
 
-pub(super) const EVENTS: Table = Table {
+const EVENTS: Table = Table {
     name: "umbel_event",
     indexes: &[(
         "umbel_event_key",
@@ -29,7 +39,7 @@ pub(super) const EVENTS: Table = Table {
     )],
 };
 
-pub(super) const MAIL: Table = Table { name: "umbel_mail", indexes: &OF_MAIL };
+const MAIL: Table = Table { name: "umbel_mail", indexes: &OF_MAIL };
 
 const OF_MAIL: [(&str, &str, &str); 3] = [
     (
@@ -44,18 +54,10 @@ const OF_MAIL: [(&str, &str, &str); 3] = [
     ),
     (
         "umbel_mail_retry",
-        concat!(
-            "(kind, (shard * 1), key, due, n) \
-             WHERE due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR ",
-            is_postponed!(postgres),
-            ")"
-        ),
-        concat!(
-            "(kind, shard, key, due) \
-             WHERE due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR ",
-            is_postponed!(sqlite),
-            ")"
-        ),
+        "(kind, (shard * 1), key, due, n) \
+         WHERE due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR meta->>'postponed' IS NOT NULL)",
+        "(kind, shard, key, due) \
+         WHERE due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR meta->>'postponed' IS NOT NULL)",
     ),
 ];
 
@@ -92,14 +94,70 @@ const UNLIMITED: &str = "SELECT set_config(name, '0', false) FROM pg_catalog.pg_
 /// The pause between two checks that the server still runs a build.
 const WATCH_EVERY: Duration = Duration::from_secs(30);
 
+/// The pause between two checks while another process builds an index.
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// The pause after a failed attempt to index the events.
+const INDEX_AGAIN: Duration = Duration::from_secs(60);
+
+impl EventIndexing {
+    /// Starts one attempt to index the events by their key, in the background.
+    pub(crate) fn start(&self, database: &Database) {
+        let mut task = self.0.lock();
+        if task.as_ref().is_none_or(JoinHandle::is_finished) {
+            let database = database.clone();
+            *task = Some(task::spawn(Box::pin(async move {
+                select(pin!(database.pool().close_event()), pin!(index_events(&database))).await;
+            })));
+        }
+    }
+}
+
+impl Drop for EventIndexing {
+    fn drop(&mut self) {
+        if let Some(task) = self.0.get_mut() {
+            task.abort();
+        }
+    }
+}
+
 impl Table {
     fn named_in(self, query: &str) -> AssertSqlSafe<String> {
         AssertSqlSafe(query.replace("{table}", self.name))
     }
 }
 
+/// Returns when the mail has its indexes. It builds the missing ones, or waits for the process that does.
+pub(crate) async fn index_mail(database: &Database) -> Result<(), OpenStoreError> {
+    let mut has_waited = false;
+    while !missing(database, MAIL).await?.is_empty() {
+        build(database, MAIL).await.map_err(OpenStoreError::Indexes)?;
+        if missing(database, MAIL).await?.is_empty() {
+            break;
+        }
+        if !has_waited {
+            tracing::info!("waiting for another process to build the indexes of durable actors");
+            has_waited = true;
+        }
+        sleep(CHECK_EVERY).await;
+    }
+    Ok(())
+}
+
+async fn index_events(database: &Database) {
+    match build(database, EVENTS).await {
+        Ok(()) => sleep(CHECK_EVERY).await,
+        Err(why) => {
+            tracing::warn!(
+                "cannot index the events by their key, so feeds read their history slowly: {why}"
+            );
+            sleep(INDEX_AGAIN).await;
+        }
+    }
+}
+
 /// Returns the statements that give the table all its indexes. `how` is empty, or ` CONCURRENTLY`.
-pub(super) async fn statements(
+async fn statements(
     connection: &mut AnyConnection,
     kind: DatabaseKind,
     table: Table,
@@ -125,7 +183,7 @@ pub(super) async fn statements(
 }
 
 /// Builds the indexes in a transaction, which waits for no old snapshot. It leaves a large table of PostgreSQL alone.
-pub(super) async fn build_at_once(database: &Database, table: Table) -> Result<(), OperationError> {
+async fn build_at_once(database: &Database, table: Table) -> Result<(), OperationError> {
     let kind = database.kind();
     let built = database.transact(async move |connection| {
         if kind != DatabaseKind::Postgres
@@ -139,27 +197,38 @@ pub(super) async fn build_at_once(database: &Database, table: Table) -> Result<(
     built.await
 }
 
-/// Builds the indexes, on PostgreSQL beside the commits. It does nothing while another process builds one.
-pub(super) async fn build(database: &Database, table: Table) -> Result<(), String> {
+/// Builds the indexes, on PostgreSQL beside the commits. It does nothing while another process builds one, or has the
+/// lock of a SQLite file. An error says what the operator can do.
+async fn build(database: &Database, table: Table) -> Result<(), String> {
+    let at_once = build_at_once(database, table).await;
     if database.kind() != DatabaseKind::Postgres {
-        let built = build_at_once(database, table).await;
-        return built.map_err(|why| format!("{why}; open the store once with write access"));
+        return match at_once {
+            Ok(()) | Err(OperationError::Acquire(AcquireError::Locked)) => Ok(()),
+            Err(why) => Err(format!("{why}; open the store once with write access")),
+        };
     }
+    // The concurrent build follows if the table is large or in use.
     let Err(why) = build_concurrently(database, table).await else { return Ok(()) };
-    Err(match concurrent_statements(database, table).await {
-        Ok(left) => format!("{why}; as the owner of {}, run: {}", table.name, left.join(" ")),
-        Err(_) => why.to_string(),
-    })
+    let Ok(left) = missing(database, table).await else { return Err(why.to_string()) };
+    // Another process can begin between two statements of a build, and then one of them fails.
+    if left.is_empty() || holds(database, table, IS_BUILDING).await.unwrap_or(false) {
+        return Ok(());
+    }
+    Err(format!("{why}; as the owner of {}, run: {}", table.name, left.join(" ")))
 }
 
 async fn build_concurrently(database: &Database, table: Table) -> Result<(), OperationError> {
-    if holds(database, table, IS_BUILDING).await? || !holds(database, table, MAY_BEGIN).await? {
+    if missing(database, table).await?.is_empty()
+        || holds(database, table, IS_BUILDING).await?
+        || !holds(database, table, MAY_BEGIN).await?
+    {
         return Ok(());
     }
+    tracing::info!(table = table.name, "building indexes, which waits for older transactions");
     let mut connection = database.acquire().await?.detach();
     let built = async {
         connection.execute(UNLIMITED).await?;
-        for statement in concurrent_statements(database, table).await? {
+        for statement in missing(database, table).await? {
             connection.execute(AssertSqlSafe(statement)).await?;
         }
         Ok(())
@@ -177,13 +246,10 @@ async fn build_concurrently(database: &Database, table: Table) -> Result<(), Ope
     }
 }
 
-async fn concurrent_statements(
-    database: &Database,
-    table: Table,
-) -> Result<Vec<String>, OperationError> {
-    database
-        .run(async move |it| statements(it, DatabaseKind::Postgres, table, " CONCURRENTLY").await)
-        .await
+/// Returns the statements that build the missing indexes concurrently.
+async fn missing(database: &Database, table: Table) -> Result<Vec<String>, OperationError> {
+    let kind = database.kind();
+    database.run(async move |it| statements(it, kind, table, " CONCURRENTLY").await).await
 }
 
 async fn holds(
