@@ -15,9 +15,8 @@ mod time;
 
 use std::io::{self, Write};
 
-use umbel_trials::scenarios;
-
 pub(crate) use ending::{Ending, Trouble};
+use umbel_trials::scenarios;
 
 /// Prints the scenarios and the bugs that can be planted.
 pub(crate) fn list() -> Result<Ending, Trouble> {

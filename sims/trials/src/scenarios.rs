@@ -20,18 +20,14 @@ mod standard;
 
 use std::fmt;
 
+use umbel_sims::__private::{TrialWorld, twice};
+use umbel_sims::{Faults, NotAdmitted, Outcome, Planned, World};
+
 #[cfg(unix)]
 pub(crate) use self::standard::all_answer;
 use crate::decisions::{self, Decisions};
 use crate::invariants;
 use crate::mutant::{Mutant, Plant};
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::__private::twice;
-use umbel_sims::Faults;
-use umbel_sims::NotAdmitted;
-use umbel_sims::Outcome;
-use umbel_sims::Planned;
-use umbel_sims::World;
 
 /// A scenario, which is run with many seeds.
 #[derive(Clone, Copy, Debug)]

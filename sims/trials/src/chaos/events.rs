@@ -1,10 +1,10 @@
 //! The messages between a process and its run: one JSON object a line.
 
 use serde::{Deserialize, Serialize};
-
-use crate::observation::Observation;
 use umbel_sims::__private::Record;
 use umbel_sims::Standing;
+
+use crate::observation::Observation;
 
 /// A report of a process.
 #[derive(Debug, Serialize, Deserialize)]

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use super::bounds::{FAULT_AFTER, RECOVERY_AFTER};
 use umbel_sims::__private::Chance;
 use umbel_sims::Fault;
+
+use super::bounds::{FAULT_AFTER, RECOVERY_AFTER};
 
 /// Draws faults from a seed. All faults of a simulated world are possible, except those of clocks,
 /// because the processes share the clock of this machine.

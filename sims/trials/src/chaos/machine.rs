@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use umbel_harness::Process;
 use umbel_protocol::NodeId;
+use umbel_sims::Standing;
 
 use super::bounds::{DROWSY_AFTER, LAST_LINES, TICK};
 use super::events::Order;
-use umbel_sims::Standing;
 
 /// A machine of a run: its process, if one is running, and its last known state. Times are counted
 /// from the start of the run.

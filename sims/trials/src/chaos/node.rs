@@ -19,6 +19,8 @@ use umbel_actors::System;
 use umbel_cluster::{CertsError, Node};
 use umbel_harness::node::{attach, credentials, report};
 use umbel_protocol::NodeName;
+use umbel_sims::__private::{Record, Recorder, tap};
+use umbel_sims::Standing;
 
 use super::bounds::{GOODBYE, TASKS_GONE_WITHIN, TELLS_EVERY, TICK};
 use super::events::{NodeEvent, Order};
@@ -26,9 +28,6 @@ use super::owned::Owned;
 use super::transport::ProxiedTransport;
 use crate::scenarios::actors::{self, Calm, CastError, Staging};
 use crate::scenarios::all_answer;
-use umbel_sims::__private::tap;
-use umbel_sims::__private::{Record, Recorder};
-use umbel_sims::Standing;
 
 /// The command with which the run starts its own program, followed by [`NodeArgs`].
 pub const NODE_COMMAND: &str = "internal-chaos-node";

@@ -7,12 +7,12 @@ use thiserror::Error;
 use tokio::process::{ChildStderr, ChildStdout, Command};
 use tokio::sync::mpsc;
 use umbel_harness::{Folder, Lines, Process};
+use umbel_sims::__private::Chance;
 
 use super::bounds::LINES_WAITING_MAX;
 use super::events::NodeEvent;
 use super::node::{NODE_COMMAND, NodePlan, name};
 use super::proxies::Proxies;
-use umbel_sims::__private::Chance;
 
 /// All nodes join through the nodes below this number.
 const SEEDS: usize = 2;

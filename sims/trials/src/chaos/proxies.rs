@@ -11,11 +11,11 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use umbel_sims::Fault;
 
 use super::bounds::{CONNECTIONS_MAX, TICK};
 use super::carrier::Carrier;
 use super::way::Way;
-use umbel_sims::Fault;
 
 /// A proxy for each node to each other one, on loopback. They run in the process of the run, so the
 /// fate of connections is decided here, whatever happens to the nodes.

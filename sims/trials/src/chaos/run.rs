@@ -6,6 +6,8 @@ use futures_util::future::OptionFuture;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
 use umbel_protocol::Load;
+use umbel_sims::__private::{Chance, Judge, Limits, Record, Recorded, disagreement};
+use umbel_sims::{Fault, Standing};
 
 use super::bounds::{DROWSY_AFTER, LEAVES_WITHIN, SLACK, TICK, TROUBLE_TOLD_EVERY};
 use super::events::{NodeEvent, Order};
@@ -20,14 +22,6 @@ use super::screen::Screen;
 use super::tally::Tally;
 use crate::invariants;
 use crate::scenarios::actors::{self, PLAYERS};
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::Judge;
-use umbel_sims::__private::Limits;
-use umbel_sims::__private::Record;
-use umbel_sims::__private::Recorded;
-use umbel_sims::__private::disagreement;
-use umbel_sims::Fault;
-use umbel_sims::Standing;
 
 /// The parameters of a run.
 #[derive(Clone, Copy, Debug)]

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::Serialize;
-
-use super::owned::Counts;
-use crate::observation::Conclusion;
-use crate::observation::Observation;
 use umbel_sims::__private::Record;
 use umbel_sims::Violation;
+
+use super::owned::Counts;
+use crate::observation::{Conclusion, Observation};
 
 /// Maximum number of kinds of failures. Further kinds are counted together.
 const FAILURES_MAX: usize = 64;

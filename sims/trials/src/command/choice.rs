@@ -1,9 +1,7 @@
 //! The choice of scenarios and of a planted bug.
 
-use umbel_sims::Outcome;
-use umbel_sims::Plan;
-use umbel_trials::Scenario;
-use umbel_trials::scenarios;
+use umbel_sims::{Outcome, Plan};
+use umbel_trials::{Scenario, scenarios};
 
 use crate::command::Trouble;
 use crate::command::pool::has_panicked;

@@ -3,9 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 
-use umbel_sims::NotAdmitted;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{NotAdmitted, Plan, World};
 use umbel_trials::Scenario;
 
 use crate::command::Trouble;

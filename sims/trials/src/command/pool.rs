@@ -7,10 +7,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use umbel_actors::supervision::__private::contained;
-use umbel_sims::Outcome;
-use umbel_sims::Violation;
-use umbel_trials::Options;
-use umbel_trials::Scenario;
+use umbel_sims::{Outcome, Violation};
+use umbel_trials::{Options, Scenario};
 
 use crate::command::interrupt::{Interrupt, Received};
 use crate::command::time::now;

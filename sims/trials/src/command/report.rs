@@ -1,9 +1,7 @@
 //! Reports about runs.
 
 use serde::Serialize;
-use umbel_sims::Outcome;
-use umbel_sims::Plan;
-use umbel_sims::Violation;
+use umbel_sims::{Outcome, Plan, Violation};
 
 use crate::command::choice::Chosen;
 use crate::command::pool::Done;

@@ -2,8 +2,7 @@
 
 use std::io::{self, Write};
 
-use umbel_sims::Outcome;
-use umbel_sims::Plan;
+use umbel_sims::{Outcome, Plan};
 use umbel_trials::Options;
 
 use crate::command::choice::One;
@@ -69,8 +68,7 @@ fn list(plan: &Plan) -> String {
 
 #[cfg(test)]
 mod tests {
-    use umbel_sims::Fault;
-    use umbel_sims::NetworkFault;
+    use umbel_sims::{Fault, NetworkFault};
 
     use super::*;
 

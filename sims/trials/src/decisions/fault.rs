@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-
 use umbel_sims::__private::Chance;
 
 /// A fault. Nodes are numbered from 0.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use umbel_protocol::{
     Entry, EntryKey, LinkId, MemberEvent, MemberState, NodeId, NodeName, Registry, RegistryEvent,
 };
+use umbel_sims::Violation;
 
 use self::converges::Converges;
 use self::dead_stay_dead::DeadStayDead;
@@ -24,7 +25,6 @@ pub(crate) use self::living_entries::COUNT;
 use self::living_entries::LivingEntries;
 use self::one_link::OneLink;
 use self::stay_members::StayMembers;
-use umbel_sims::Violation;
 
 /// An event that a node was notified of.
 #[derive(Clone, Debug)]

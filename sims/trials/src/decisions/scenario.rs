@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use umbel_sims::__private::{Chance, Taking, twice};
+use umbel_sims::Outcome;
+
 use crate::decisions::fault;
 use crate::decisions::invariants::has_converged;
 use crate::decisions::mutant::Mutant;
 use crate::decisions::world::World;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::Taking;
-use umbel_sims::__private::twice;
-use umbel_sims::Outcome;
 
 /// Time in which a cluster without faults has formed, and its nodes trust their own verdicts.
 const FORMED_WITHIN: Duration = Duration::from_secs(7);

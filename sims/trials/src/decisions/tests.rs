@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use umbel_protocol::{PeerState, PeersConfig};
+use umbel_sims::__private::Chance;
 
 use super::fault::{Fault, Planned};
 use super::invariants::has_converged;
 use super::mutant::Mutant;
 use super::scenario::Decisions;
 use super::world::World;
-use umbel_sims::__private::Chance;
 
 /// Starts nodes without registry entries.
 fn world(nodes: usize, seed: u64, keep_lines: bool) -> World {

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use umbel_protocol::{Endpoint, LinkId, NodeId, NodeName, PeersConfig, PeersInput, RegistryInput};
+use umbel_sims::__private::{Chance, Trace};
+use umbel_sims::Violation;
 
 use crate::decisions::fault::{Fault, Planned};
 use crate::decisions::invariants::{Findings, Happening, Invariants, Snapshot, View};
 use crate::decisions::mutant::Mutant;
 use crate::decisions::network::{End, Network, Packet, Side};
 use crate::decisions::node::{Item, Life, Machine};
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::Trace;
-use umbel_sims::Violation;
 
 /// The machines below this number are the seed nodes of all others. They keep their addresses, and
 /// are running at the end.

@@ -1,11 +1,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Findings, Invariant};
-use crate::observation::Conclusion;
-use crate::observation::Observation;
 use umbel_sims::__private::{Record, Recorded};
 use umbel_sims::Snapshot;
+
+use super::{Findings, Invariant};
+use crate::observation::{Conclusion, Observation};
 
 pub(crate) const NAME: &str = "asks-end";
 

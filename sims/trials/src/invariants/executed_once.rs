@@ -1,9 +1,9 @@
 use std::collections::BTreeMap;
 
-use super::{Findings, Invariant};
-use crate::observation::Observation;
-use crate::observation::Step;
 use umbel_sims::__private::Recorded;
+
+use super::{Findings, Invariant};
+use crate::observation::{Observation, Step};
 
 pub(crate) const NAME: &str = "executed-once";
 

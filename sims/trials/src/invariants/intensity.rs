@@ -1,9 +1,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use umbel_sims::__private::Recorded;
+
 use super::{Findings, Invariant};
 use crate::observation::Observation;
-use umbel_sims::__private::Recorded;
 
 pub(crate) const NAME: &str = "intensity";
 

@@ -1,11 +1,11 @@
 use std::collections::BTreeMap;
 
 use umbel_protocol::NodeId;
+use umbel_sims::__private::Recorded;
+use umbel_sims::Snapshot;
 
 use super::{Findings, Invariant};
 use crate::observation::Observation;
-use umbel_sims::__private::Recorded;
-use umbel_sims::Snapshot;
 
 pub(crate) const NAME: &str = "no-leftovers";
 

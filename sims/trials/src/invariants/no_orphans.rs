@@ -1,10 +1,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Findings, Invariant};
-use crate::observation::Observation;
 use umbel_sims::__private::{Record, Recorded};
 use umbel_sims::Snapshot;
+
+use super::{Findings, Invariant};
+use crate::observation::Observation;
 
 pub(crate) const NAME: &str = "no-orphans";
 

@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 
-use super::{Findings, Invariant};
-use crate::observation::Observation;
 use umbel_sims::__private::Recorded;
 use umbel_sims::Snapshot;
+
+use super::{Findings, Invariant};
+use crate::observation::Observation;
 
 pub(crate) const NAME: &str = "once-in-order";
 

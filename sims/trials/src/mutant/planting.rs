@@ -1,9 +1,7 @@
 //! The way of a mutant into a world, and to the programs in it.
 
 use umbel_durable::__private::Safeguard;
-use umbel_sims::__private::Bug;
-use umbel_sims::__private::TrialHost;
-use umbel_sims::__private::TrialWorld;
+use umbel_sims::__private::{Bug, TrialHost, TrialWorld};
 use umbel_sims::{Host, World};
 
 use super::Mutant;

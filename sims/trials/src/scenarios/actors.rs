@@ -16,11 +16,10 @@ use thiserror::Error;
 use umbel_actors::SpawnError;
 use umbel_actors::supervision::StartError as TreeError;
 use umbel_cluster::{Node, NodeBuilder, RegisterError, StartError, TopicError};
+use umbel_sims::__private::{Limits, Recorder};
 
 pub(crate) use self::player::{PLAYER, PLAYERS, Part};
 use crate::mutant::Mutant;
-use umbel_sims::__private::Limits;
-use umbel_sims::__private::Recorder;
 
 /// The reason why the application did not start.
 #[derive(Debug, Error)]

@@ -6,7 +6,6 @@ mod brain;
 mod parts;
 mod server;
 
-use crate::mutant::HasMutant;
 use std::error::Error;
 use std::time::Duration;
 
@@ -16,18 +15,13 @@ use umbel_agents::{
 };
 use umbel_cluster::{Node, StartError};
 use umbel_services::ServiceManager;
+use umbel_sims::__private::{Chance, TrialWorld};
+use umbel_sims::{Fault, Faults, Host, Planned, World};
 
 use self::books::Books;
 use self::parts::{Store, Till};
 use self::server::{Server, WINDOW_TOKENS};
-use crate::mutant::Mutant;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Planned;
-use umbel_sims::World;
+use crate::mutant::{HasMutant, Mutant};
 
 pub(crate) const NAME: &str = "agents";
 

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use umbel_sims::__private::{Chance, Outline, TrialWorld, draw_busy};
+use umbel_sims::{Plan, ProcessFault, World};
+
 use super::{durable, network, operations, ownership, standard};
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::__private::draw_busy;
-use umbel_sims::__private::{Chance, Outline};
-use umbel_sims::Plan;
-use umbel_sims::World;
 
 pub(super) const NAME: &str = "busy";
 

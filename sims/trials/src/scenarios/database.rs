@@ -3,11 +3,8 @@
 use umbel::durable::SqlStore;
 use umbel_cluster_durable::StoreLog;
 use umbel_durable::{Durables, Failure, Home};
-
-use umbel_sims::__private::TrialHost;
-use umbel_sims::__private::TrialStore;
-use umbel_sims::Host;
-use umbel_sims::SimStore;
+use umbel_sims::__private::{TrialHost, TrialStore};
+use umbel_sims::{Host, SimStore};
 
 /// One process's connection to the database.
 pub(super) enum Database {

@@ -3,7 +3,6 @@
 mod bank;
 mod staff;
 
-use crate::mutant::HasMutant;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -11,17 +10,13 @@ use umbel_cluster::{Node, StartError};
 use umbel_cluster_durable::OnCluster;
 use umbel_durable::{Durables, Failure, Options};
 use umbel_ownership::Ownership;
+use umbel_sims::__private::{Chance, TrialStore, TrialWorld};
+use umbel_sims::{Faults, Host, StoreFault, World};
 
 use self::bank::{Account, Courier, FORBIDDEN};
 use self::staff::{Branch, Statements};
 use super::database::Database;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::TrialStore;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::StoreFault;
-use umbel_sims::World;
+use crate::mutant::HasMutant;
 
 pub(super) const NAME: &str = "durable";
 

@@ -2,7 +2,6 @@
 
 mod actors;
 
-use crate::mutant::HasMutant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,25 +14,14 @@ use umbel_durable::store::shard_of;
 use umbel_durable::{Actors, Durable, Failover, Failure, Options};
 use umbel_ownership::__private::record_sessions;
 use umbel_ownership::Ownership;
+use umbel_sims::__private::{Chance, Place, TrialHost, TrialWorld, plan_of};
+use umbel_sims::{AnyFault, Fault, Host, Interruption, Operation, Plan, ProcessFault, World};
 
 use self::actors::{Effects, Job, Tally};
 use super::database::Database;
 use super::durable::persist;
 use super::planted::Planted;
-use crate::mutant::Mutant;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::Place;
-use umbel_sims::__private::TrialHost;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::__private::plan_of;
-use umbel_sims::AnyFault;
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Interruption;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::ProcessFault;
-use umbel_sims::World;
+use crate::mutant::{HasMutant, Mutant};
 
 pub(super) const NAME: &str = "failover";
 

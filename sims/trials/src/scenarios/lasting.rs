@@ -3,7 +3,6 @@
 mod actors;
 mod books;
 
-use crate::mutant::HasMutant;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,6 +12,8 @@ use umbel_cluster_durable::OnCluster;
 use umbel_durable::store::shard_of;
 use umbel_durable::{Actors, Durable, Failure};
 use umbel_ownership::{EntityOptions, Ownership};
+use umbel_sims::__private::{Chance, TrialWorld, plan_of};
+use umbel_sims::{Host, NetworkFault, Plan, StoreFault, World};
 
 use self::actors::{Count, Counter, Leased, Revocable};
 use self::books::{Books, Target};
@@ -20,14 +21,7 @@ use super::database::Database;
 use super::durable::persist;
 use super::failover::stall_ms;
 use super::planted::Planted;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::__private::plan_of;
-use umbel_sims::Host;
-use umbel_sims::NetworkFault;
-use umbel_sims::Plan;
-use umbel_sims::StoreFault;
-use umbel_sims::World;
+use crate::mutant::HasMutant;
 
 pub(super) const NAME: &str = "lasting";
 

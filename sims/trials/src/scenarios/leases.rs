@@ -11,8 +11,9 @@ mod world;
 
 use std::time::Duration;
 
-use self::world::World;
 use umbel_sims::Outcome;
+
+use self::world::World;
 
 pub(crate) const NAME: &str = "leases";
 

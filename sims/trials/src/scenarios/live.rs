@@ -12,16 +12,12 @@ use umbel_cluster::{Node, StartError};
 use umbel_cluster_durable::OnCluster;
 use umbel_durable::Failure;
 use umbel_ownership::Ownership;
+use umbel_sims::__private::{Chance, TrialWorld};
+use umbel_sims::{Faults, Host, StoreFault, World};
 
 use self::site::{Books, INVARIANTS, NODES, PAUSE, Site, Story};
 use super::database::Database;
 use super::durable::persist;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::StoreFault;
-use umbel_sims::World;
 
 pub(super) const NAME: &str = "live";
 

@@ -6,11 +6,10 @@ mod rooms;
 
 use std::time::Duration;
 
+use umbel_sims::__private::{Episode, TrialWorld};
+use umbel_sims::{Faults, World};
+
 use self::books::Books;
-use umbel_sims::__private::Episode;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::Faults;
-use umbel_sims::World;
 
 pub(super) const NAME: &str = "network";
 

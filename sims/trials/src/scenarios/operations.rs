@@ -9,15 +9,11 @@ mod witness;
 
 use std::time::Duration;
 
+use umbel_sims::__private::{Chance, TrialWorld};
+use umbel_sims::{Fault, Operation, Plan, Snapshot, World};
+
 use self::ledger::{INVARIANTS, LEAD_PASSES, Ledger};
 use crate::scenarios::ownership::KEEPS_STATES;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::Fault;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::Snapshot;
-use umbel_sims::World;
 
 pub(crate) const NAME: &str = "operations";
 

@@ -1,6 +1,5 @@
 //! The scenario `outsiders`: two nodes serve, while three others start on a copy of their database, or on the same one.
 
-use crate::mutant::HasMutant;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -10,17 +9,12 @@ use umbel_cluster::{Node, StartError};
 use umbel_cluster_durable::{OnCluster, StoreLog};
 use umbel_durable::{Actors, Durable, Durables, Failure, MemoryStore, Store, Turn};
 use umbel_ownership::Ownership;
+use umbel_sims::__private::{Chance, TrialStore, TrialWorld, address};
+use umbel_sims::{Fault, Host, Plan, World};
 
 use super::durable::persist;
 use super::planted::Planted;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::TrialStore;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::__private::address;
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use crate::mutant::HasMutant;
 
 pub(super) const NAME: &str = "outsiders";
 

@@ -15,23 +15,14 @@ use std::time::Duration;
 use tokio::time::sleep;
 use umbel_cluster::{Node, StartError};
 use umbel_ownership::{Ownership, OwnershipBuilder};
+use umbel_sims::__private::{Chance, TrialWorld};
+use umbel_sims::{Fault, Faults, Host, Operation, Plan, Planned, ProcessFault, StoreFault, World};
 
 pub(crate) use self::application::Application;
 pub(crate) use self::history::History;
 pub(crate) use self::raft::Raft;
 pub(crate) use self::stage::{Event, Process, Stage};
 use super::database::Database;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::Planned;
-use umbel_sims::ProcessFault;
-use umbel_sims::StoreFault;
-use umbel_sims::World;
 
 pub(crate) const OWNERSHIP: &str = "ownership";
 pub(crate) const SHARDING: &str = "sharding";

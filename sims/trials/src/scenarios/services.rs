@@ -14,7 +14,6 @@ mod errand;
 mod staff;
 pub(super) mod worlds;
 
-use crate::mutant::HasMutant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -22,16 +21,14 @@ use std::time::Duration;
 use umbel_cluster::Node;
 use umbel_cluster_services::ClusterDirectory;
 use umbel_services::{HostOptions, Placement, ServiceManager, ServiceOptions};
-
-use self::day::Day;
-pub(crate) use self::day::Phase;
-use crate::mutant::Mutant;
-use crate::observation::Observation;
-use umbel_sims::__private::Limits;
-use umbel_sims::__private::TrialHost;
+use umbel_sims::__private::{Limits, TrialHost};
 use umbel_sims::Host;
 
 pub(crate) use self::closing::close;
+use self::day::Day;
+pub(crate) use self::day::Phase;
+use crate::mutant::{HasMutant, Mutant};
+use crate::observation::Observation;
 
 /// The service of nodes without modules. Requests make it misbehave.
 pub(crate) const CLERK: &str = "clerk";

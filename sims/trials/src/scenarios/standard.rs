@@ -1,18 +1,14 @@
 //! The scenarios of the application of actors.
 
-use crate::mutant::HasMutant;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use umbel_cluster::Node;
+use umbel_sims::__private::{Recorder, TrialHost, TrialWorld};
+use umbel_sims::{Faults, Host, World};
 
+use crate::mutant::HasMutant;
 use crate::scenarios::actors::{self, PLAYER, PLAYERS, Part, Staging};
-use umbel_sims::__private::Recorder;
-use umbel_sims::__private::TrialHost;
-use umbel_sims::__private::TrialWorld;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::World;
 
 pub(super) const NAME: &str = "standard";
 pub(super) const CHURN: &str = "churn";

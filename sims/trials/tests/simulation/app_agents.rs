@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use axum::{Router, extract::State, routing::post};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::post;
 use umbel::App;
 use umbel::agents::{Agent, Answer, ChatMessage, Prompt, Script};
 use umbel::app::AppBuilder;
 use umbel::http::Problem;
-use umbel_sims::Host;
-use umbel_sims::check;
+use umbel_sims::{Host, check};
 
 async fn ask(app: State<App>, id: String) -> Result<String, Problem> {
     Ok(app.agent("desk", "ada")?.ask(Prompt::new("count").id(id)).await?.text)

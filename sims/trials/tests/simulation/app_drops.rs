@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::{Router, extract::State, routing::get};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::get;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use umbel::App;
@@ -14,9 +16,7 @@ use umbel::durable::{Page, Turn};
 use umbel::modules::{Event, Failure, Module, Registration};
 use umbel::ownership::EntityOptions;
 use umbel::services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
-use umbel_sims::Fault;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Fault, Plan, World};
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Ping;

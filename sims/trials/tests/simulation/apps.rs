@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use axum::{Router, extract::State, routing::post};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::post;
 use umbel::App;
 use umbel::app::AppBuilder;
 use umbel::http::Problem;
-use umbel_sims::Host;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::check;
+use umbel_sims::{Host, Operation, Plan, check};
 
 use crate::programs::{databases, passes};
 

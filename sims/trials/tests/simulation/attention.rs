@@ -12,11 +12,7 @@ use tokio::time::{Instant, sleep};
 use umbel_cluster::{Node, Observe};
 use umbel_observe::schema::{Answer, Finding, Request};
 use umbel_ownership::Ownership;
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Planned;
-use umbel_sims::World;
+use umbel_sims::{Fault, Faults, Host, Planned, World};
 
 /// Time at which the faults of a world begin, in milliseconds.
 const FAULT_AT: u64 = 4000;

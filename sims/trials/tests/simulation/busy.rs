@@ -6,12 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use umbel_cluster::NodeConfig;
 use umbel_ownership::{EntityOptions, Ownership};
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::ProcessFault;
-use umbel_sims::World;
-use umbel_trials::Scenario;
-use umbel_trials::{Mutant, Plant};
+use umbel_sims::{Operation, Plan, ProcessFault, World};
+use umbel_trials::{Mutant, Plant, Scenario};
 
 type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
 

@@ -6,11 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use umbel_cluster::Node;
 use umbel_ownership::{EntityOptions, Ownership};
-use umbel_sims::Host;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::ProcessFault;
-use umbel_sims::World;
+use umbel_sims::{Host, Operation, Plan, ProcessFault, World};
 
 type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
 

@@ -7,10 +7,7 @@ use umbel::AskError;
 use umbel::durable::Failure;
 use umbel::methods::Error;
 use umbel::ownership::{EntityOptions, Ownership};
-use umbel_sims::Host;
-use umbel_sims::Plan;
-use umbel_sims::ProcessFault;
-use umbel_sims::World;
+use umbel_sims::{Host, Plan, ProcessFault, World};
 
 /// An entity whose handler never waits, so that a cancelled turn has not reached it.
 #[derive(Default)]

@@ -9,13 +9,7 @@ use umbel::Node;
 use umbel::actors::tracing;
 use umbel::durable::Failure;
 use umbel_sims::__private::Test;
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Plan;
-use umbel_sims::World;
-use umbel_sims::check;
-use umbel_sims::sometimes;
+use umbel_sims::{Fault, Faults, Host, Plan, World, check, sometimes};
 
 /// It has no `Debug`.
 #[derive(Serialize, Deserialize)]

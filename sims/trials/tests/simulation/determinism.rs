@@ -7,10 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 use umbel_actors::Message;
 use umbel_cluster::{Node, StartError};
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Outcome;
-use umbel_sims::World;
+use umbel_sims::{Faults, Host, Outcome, World};
 
 /// The message type of this test's topics. Nothing is published.
 #[derive(Clone, Message, Serialize, Deserialize)]

@@ -17,11 +17,7 @@ use umbel_services::{
     Call, CallContext, CallError, CallOptions, Chain, Executed, Failure, Flow, Handle, HostOptions,
     Hosted, Method, Methods, Middleware, Service, ServiceHost, ServiceManager,
 };
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Planned;
-use umbel_sims::World;
+use umbel_sims::{Fault, Faults, Host, Planned, World};
 
 /// The state of a call when its service ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

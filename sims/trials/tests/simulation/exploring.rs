@@ -12,14 +12,7 @@ use umbel::durable::{Durables, Failure};
 use umbel::ownership::Ownership;
 use umbel::services::{ServiceHost, ServiceManager};
 use umbel::{Node, ractor};
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Interruption;
-use umbel_sims::Plan;
-use umbel_sims::Point;
-use umbel_sims::ProcessFault;
-use umbel_sims::Snapshot;
-use umbel_sims::World;
+use umbel_sims::{Fault, Host, Interruption, Plan, Point, ProcessFault, Snapshot, World};
 
 thread_local! {
     /// Each run has a thread of its own.

@@ -7,9 +7,7 @@ use umbel::durable::__private::{Origin, observed};
 use umbel::durable::store::{EventRow, SHARDS};
 use umbel::durable::{Durables, Failure, SqlStore, Store, Turn};
 use umbel::live::Start;
-use umbel_sims::Host;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Host, Plan, World};
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Room(u64);
@@ -88,7 +86,8 @@ fn a_reader_that_has_stopped_reading_is_no_violation() {
 #[test]
 fn the_feeds_of_applications_have_all_events_under_faults() {
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+    use std::sync::atomic::AtomicU64;
+    use std::sync::atomic::Ordering::Relaxed;
 
     use umbel::live::FeedError;
 

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use umbel::{Actor, ActorResult, Context, Message, Node, Reply};
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::World;
+use umbel_sims::{Faults, Host, World};
 
 use crate::sweep;
 

@@ -15,9 +15,7 @@ use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
 use umbel_ownership::{Kind, Ownership, SharedLog};
 use umbel_protocol::{Incarnation, NodeId, Profile};
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::World;
+use umbel_sims::{Faults, Host, World};
 
 use crate::sweep;
 

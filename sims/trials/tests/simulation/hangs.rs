@@ -8,11 +8,7 @@ use umbel::durable::store::shard_of;
 use umbel::durable::{Durable, Durables, Failure, StoreLog, Turn};
 use umbel_cluster::{Node, NodeConfig};
 use umbel_ownership::{EntityOptions, Ownership};
-use umbel_sims::Host;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::ProcessFault;
-use umbel_sims::World;
+use umbel_sims::{Host, Operation, Plan, ProcessFault, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -4,15 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, unix::pipe};
+use tokio::net::TcpStream;
+use tokio::net::unix::pipe;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use umbel::durable::Failure;
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Fault, Host, Plan, World};
 
 use crate::programs::{calm, passes};
 

@@ -4,8 +4,7 @@ use proptest::prelude::*;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use umbel_actors::storage::{Journal, JournalError, JournalOptions, StorageError, StoragePath};
-use umbel_sims::Disk;
-use umbel_sims::FailedSync;
+use umbel_sims::{Disk, FailedSync};
 
 fn path() -> StoragePath {
     "log".parse().unwrap()

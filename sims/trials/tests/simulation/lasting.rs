@@ -7,14 +7,8 @@ use tokio::time::sleep;
 use umbel::Node;
 use umbel::durable::StoreLog;
 use umbel_ownership::Ownership;
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::NetworkFault;
-use umbel_sims::Plan;
-use umbel_sims::StoreFault;
-use umbel_sims::World;
-use umbel_trials::Options;
-use umbel_trials::Scenario;
+use umbel_sims::{Fault, Host, NetworkFault, Plan, StoreFault, World};
+use umbel_trials::{Options, Scenario};
 
 type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
 

@@ -9,12 +9,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use umbel::cluster::NodeConfig;
 use umbel::{Actor, ActorResult, Context, Message, Reply};
 use umbel_ownership::Ownership;
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::NetworkFault;
-use umbel_sims::Plan;
-use umbel_sims::Planned;
-use umbel_sims::World;
+use umbel_sims::{Fault, Host, NetworkFault, Plan, Planned, World};
 
 /// The voters. `n0` is their first leader.
 const VOTERS: [&str; 3] = ["n0", "n1", "n2"];

@@ -2,8 +2,7 @@
 //! tables that are global to the process.
 
 use umbel_actors::ractor::{pg, registry};
-use umbel_trials::Options;
-use umbel_trials::Scenario;
+use umbel_trials::{Options, Scenario};
 
 #[test]
 fn a_world_leaves_nothing_in_ractors_tables() {

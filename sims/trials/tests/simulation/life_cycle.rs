@@ -5,11 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel::{Actor, ActorResult, Address, Context, Message, Reply, System};
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Outcome;
-use umbel_sims::Planned;
-use umbel_sims::World;
+use umbel_sims::{Fault, Faults, Outcome, Planned, World};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -13,12 +13,7 @@ use umbel::actors::tracing::instrument::WithSubscriber;
 use umbel::durable::{DurableError, Durables, Failure, Turn};
 use umbel::methods::Error;
 use umbel::ownership::Ownership;
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::StoreFault;
-use umbel_sims::World;
+use umbel_sims::{Fault, Host, Operation, Plan, StoreFault, World};
 
 const KEYS: usize = 24;
 

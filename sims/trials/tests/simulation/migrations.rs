@@ -9,10 +9,7 @@ use umbel::App;
 use umbel::app::AppBuilder;
 use umbel::database::{Migration, sqlx};
 use umbel::http::Problem;
-use umbel_sims::Client;
-use umbel_sims::World;
-use umbel_sims::search;
-use umbel_sims::sometimes;
+use umbel_sims::{Client, World, search, sometimes};
 
 use crate::programs::{calm, databases, finds, has_postgres, passes};
 

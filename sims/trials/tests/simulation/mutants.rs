@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use umbel_trials::Options;
-use umbel_trials::Scenario;
 use umbel_trials::decisions::{Decisions, Mutant};
+use umbel_trials::{Options, Scenario};
 
 /// Number of seeds within which each mutant of the decisions must be caught.
 const SEEDS: u64 = 100;

@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use umbel_sims::Fault;
-use umbel_sims::Lane;
-use umbel_sims::NetworkFault;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Fault, Lane, NetworkFault, Plan, World};
 use umbel_trials::{Mutant, Plant};
 
 fn three(seed: u64) -> World {

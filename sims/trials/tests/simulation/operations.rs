@@ -7,13 +7,7 @@ use serde::{Deserialize, Serialize};
 use umbel::actors::storage::OpenMode;
 use umbel::{Actor, ActorResult, Context, Message, Node, Reply};
 use umbel_ownership::Ownership;
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Operation;
-use umbel_sims::Outcome;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Fault, Faults, Host, Operation, Outcome, Plan, World};
 
 type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
 

@@ -3,12 +3,10 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::time::sleep;
-use umbel::database::sqlx::{self, Connection, PgConnection, PgPool, postgres::PgListener};
+use umbel::database::sqlx::postgres::PgListener;
+use umbel::database::sqlx::{self, Connection, PgConnection, PgPool};
 use umbel::durable::Failure;
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Fault, Host, Plan, World};
 
 use crate::programs::{calm, fails, has_postgres, passes};
 
@@ -267,7 +265,8 @@ fn a_locked_row_loses_no_update() {
 
 #[test]
 fn an_application_gets_the_server_with_its_own_pool_settings() {
-    use umbel::{App, database::Migration};
+    use umbel::App;
+    use umbel::database::Migration;
 
     const TABLE: &str = "CREATE TABLE article (name TEXT PRIMARY KEY, tags TEXT[] NOT NULL)";
     let news = || {

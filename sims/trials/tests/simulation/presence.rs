@@ -6,13 +6,7 @@ use std::time::Duration;
 
 use umbel::Node;
 use umbel::live::{Member, MemberId};
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Lane;
-use umbel_sims::NetworkFault;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Fault, Faults, Host, Lane, NetworkFault, Plan, World};
 
 use crate::sweep;
 

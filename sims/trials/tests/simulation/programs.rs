@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use umbel::durable::Failure;
 use umbel_sims::__private::Test;
-use umbel_sims::Faults;
-use umbel_sims::World;
+use umbel_sims::{Faults, World};
 
 /// Runs a program on a real runtime, and in a world, where it must also be the same in each run.
 pub(crate) fn both<F: Future<Output = Result<(), Failure>> + Send + 'static>(program: fn() -> F) {

@@ -14,10 +14,7 @@ use std::time::Duration;
 
 use umbel::{Node, Reply};
 use umbel_ownership::__private::quorum::Table;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::World;
-
+use umbel_sims::{Faults, Host, World};
 use voter::{Copy, Leaders, Mail};
 
 use crate::sweep;

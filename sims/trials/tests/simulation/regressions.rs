@@ -2,10 +2,8 @@
 //!
 //! A change of the code may change the random choices of a seed, but not a list of faults.
 
-use umbel_sims::Fault;
-use umbel_sims::Planned;
-use umbel_trials::Options;
-use umbel_trials::Scenario;
+use umbel_sims::{Fault, Planned};
+use umbel_trials::{Options, Scenario};
 
 fn holds(scenario: &str, seed: u64, faults: Option<Vec<(u64, Fault)>>) {
     let scenario = Scenario::named(scenario).expect("it is in the list");

@@ -7,12 +7,8 @@ use umbel::Context;
 use umbel_cluster_durable::StoreLog;
 use umbel_ownership::__private::record_sessions;
 use umbel_ownership::Ownership;
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Plan;
-use umbel_sims::World;
-use umbel_trials::Options;
-use umbel_trials::Scenario;
+use umbel_sims::{Fault, Host, Plan, World};
+use umbel_trials::{Options, Scenario};
 
 /// A node without a proof of the leader's end waits for a third of this time.
 const LEASE: Duration = Duration::from_secs(30);

@@ -15,12 +15,7 @@ use umbel::app::AppBuilder;
 use umbel::database::{Migration, sqlx};
 use umbel::durable::Failure;
 use umbel::http::Problem;
-use umbel_sims::Client;
-use umbel_sims::Fault;
-use umbel_sims::Plan;
-use umbel_sims::search;
-use umbel_sims::simulation;
-use umbel_sims::sometimes;
+use umbel_sims::{Client, Fault, Plan, search, simulation, sometimes};
 
 use crate::programs::{calm, fails, finds, passes};
 

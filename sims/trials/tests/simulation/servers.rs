@@ -4,20 +4,16 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use axum::{Router, routing::post};
+use axum::Router;
+use axum::routing::post;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::oneshot::{Receiver, error::TryRecvError};
+use tokio::sync::oneshot::Receiver;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{sleep, timeout};
 use umbel::durable::Failure;
 use umbel::{Node, Signal, hosting};
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::ProcessFault;
-use umbel_sims::World;
-use umbel_sims::sometimes;
+use umbel_sims::{Fault, Host, Operation, Plan, ProcessFault, World, sometimes};
 
 use crate::programs::{calm, fails, http_client, passes};
 

@@ -4,8 +4,9 @@ use std::io::ErrorKind::{AddrInUse, BrokenPipe, ConnectionRefused, ConnectionRes
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use axum::Router;
 use axum::extract::ConnectInfo;
-use axum::{Router, routing::post};
+use axum::routing::post;
 use futures_util::{SinkExt, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

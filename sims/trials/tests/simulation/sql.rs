@@ -10,9 +10,7 @@ use umbel::System;
 use umbel::database::sqlx::{self, AnyConnection};
 use umbel::database::{Database, Migration};
 use umbel::durable::{Durables, Failure, Page, SqlStore, Turn};
-use umbel_sims::Host;
-use umbel_sims::World;
-use umbel_sims::sometimes;
+use umbel_sims::{Host, World, sometimes};
 
 use crate::programs::{fails, passes};
 

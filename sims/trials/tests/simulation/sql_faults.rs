@@ -6,15 +6,9 @@ use tokio::time::sleep;
 use umbel::App;
 use umbel::database::{Database, OperationError, sqlx};
 use umbel::durable::Failure;
-use umbel_sims::AnyFault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Interruption;
-use umbel_sims::Plan;
-use umbel_sims::Point;
-use umbel_sims::ProcessFault;
-use umbel_sims::StoreFault;
-use umbel_sims::World;
+use umbel_sims::{
+    AnyFault, Faults, Host, Interruption, Plan, Point, ProcessFault, StoreFault, World,
+};
 
 use crate::programs::{calm, databases, fails, has_postgres, passes};
 

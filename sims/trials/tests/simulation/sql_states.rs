@@ -8,13 +8,7 @@ use tokio::time::sleep;
 use umbel::App;
 use umbel::database::sqlx;
 use umbel::durable::{Durables, Failure, MemoryStore, SqlStore, Turn, When};
-use umbel_sims::Host;
-use umbel_sims::Interruption;
-use umbel_sims::Plan;
-use umbel_sims::Point;
-use umbel_sims::ProcessFault;
-use umbel_sims::Snapshot;
-use umbel_sims::World;
+use umbel_sims::{Host, Interruption, Plan, Point, ProcessFault, Snapshot, World};
 
 use crate::programs::{calm, databases, fails, has_postgres, passes};
 

@@ -10,12 +10,7 @@ use umbel::Node;
 use umbel::durable::store::{Commit, Fence, Read, State, shard_of};
 use umbel::durable::{Durables, Failure, Options, Store, StoreError, Turn};
 use umbel::ownership::Ownership;
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Plan;
-use umbel_sims::StoreFault;
-use umbel_sims::World;
+use umbel_sims::{Fault, Faults, Host, Plan, StoreFault, World};
 use umbel_trials::{Mutant, Plant};
 
 use crate::sweep;

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use axum::{Router, extract::State, routing::post};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::post;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel::App;
@@ -14,13 +16,7 @@ use umbel::database::sqlx::{self, AnyConnection};
 use umbel::durable::{self, Page, Turn};
 use umbel::http::Problem;
 use umbel::modules::Failure;
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Plan;
-use umbel_sims::World;
-use umbel_sims::check;
-use umbel_sims::sometimes;
+use umbel_sims::{Fault, Faults, Host, Plan, World, check, sometimes};
 
 const TABLES: &[Migration] = &[Migration::new(
     1,

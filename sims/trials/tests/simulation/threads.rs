@@ -13,11 +13,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::spawn_blocking;
 use umbel::durable::Failure;
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Fault, Host, Operation, Plan, World};
 
 use crate::programs::{both, calm, fails, passes};
 

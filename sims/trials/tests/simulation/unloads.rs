@@ -13,10 +13,7 @@ use umbel::durable::{Durable, Durables, Failure, Options, Turn};
 use umbel_durable::__private::OwnedKind;
 use umbel_ownership::__private::{Declaration, find_singleton};
 use umbel_ownership::{EntityContext, EntityOptions, Ownership, OwnershipBuilder};
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::World;
-use umbel_sims::sometimes;
+use umbel_sims::{Faults, Host, World, sometimes};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -7,11 +7,7 @@ use tokio::time::sleep;
 use umbel::Node;
 use umbel::durable::{Actors, Durables, Failure, Turn, When};
 use umbel::ownership::Ownership;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Operation;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Faults, Host, Operation, Plan, World};
 
 use crate::programs::{calm, fails, passes};
 

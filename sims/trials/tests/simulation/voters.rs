@@ -7,11 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use umbel::{Context, Node};
 use umbel_ownership::Ownership;
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::Planned;
-use umbel_sims::World;
+use umbel_sims::{Fault, Faults, Host, Planned, World};
 
 const VOTERS: [&str; 5] = ["n0", "n1", "n2", "n3", "n4"];
 

@@ -5,14 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use umbel_cluster::NodeConfig;
-use umbel_sims::Fault;
-use umbel_sims::Faults;
-use umbel_sims::Host;
-use umbel_sims::MACHINES_MAX;
-use umbel_sims::Planned;
-use umbel_sims::World;
-use umbel_trials::Options;
-use umbel_trials::Scenario;
+use umbel_sims::{Fault, Faults, Host, MACHINES_MAX, Planned, World};
+use umbel_trials::{Options, Scenario};
 
 use crate::sweep;
 

@@ -11,8 +11,7 @@ use super::listener::{Hear, Listener, NEWS, News};
 use super::player::{PLAYER, Part, number_of};
 use super::{Calm, CastError, Recorder, Staging};
 use crate::mutant::Mutant;
-use crate::observation::Conclusion;
-use crate::observation::Observation;
+use crate::observation::{Conclusion, Observation};
 
 /// The longest pause between two actions.
 const PAUSE_MILLIS: u64 = 200;

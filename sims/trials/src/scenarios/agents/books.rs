@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use umbel_agents::trail::Query;
 use umbel_agents::{Agents, End, FileSessions, Limit, Prompt, SessionStore};
 use umbel_services::RequestId;
+use umbel_sims::Host;
 
 use super::PROMPTS;
-use umbel_sims::Host;
 
 pub(super) const INVARIANTS: [&str; 10] = [
     "steps-once",

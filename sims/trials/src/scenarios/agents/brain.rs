@@ -1,14 +1,13 @@
 //! The model of the scenario. It follows a plan for each prompt, and checks each request.
 
-use crate::mutant::HasMutant;
 use serde_json::json;
 use umbel_agents::{Answer, ChatMessage, ModelRequest, Usage};
+use umbel_sims::Host;
 
 use super::books::Books;
 use super::parts::AWAY;
 use super::{TOKENS, TOKENS_PER_CALL};
-use crate::mutant::Mutant;
-use umbel_sims::Host;
+use crate::mutant::{HasMutant, Mutant};
 
 /// Returns the next step of the request's last prompt.
 pub(super) fn answer(host: &Host, request: &ModelRequest) -> Answer {

@@ -1,6 +1,5 @@
 //! The tools and the store of the scenario, with their mutants.
 
-use crate::mutant::HasMutant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +9,12 @@ use umbel_agents::{
     BoxFuture, FileSessions, OpenSession, Permit, SessionStore, StoreError, Tool, ToolError,
     ToolResult, ToolSource,
 };
+use umbel_sims::__private::Chance;
+use umbel_sims::Host;
 
 use super::books::Books;
 use super::{FAULTS_MS, GIFTS_MAX, STEP};
-use crate::mutant::Mutant;
-use umbel_sims::__private::Chance;
-use umbel_sims::Host;
+use crate::mutant::{HasMutant, Mutant};
 
 pub(super) const AWAY: &str = "the till restarts";
 

@@ -1,17 +1,16 @@
 //! The two servers of the model, with their outages.
 
-use crate::mutant::HasMutant;
 use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel_agents::{About, Answer, BoxFuture, Model, ModelError, ModelRequest, TextSink};
+use umbel_sims::__private::Chance;
+use umbel_sims::Host;
 
 use super::books::Books;
 use super::{FAULTS_MS, STEP, brain};
-use crate::mutant::Mutant;
-use umbel_sims::__private::Chance;
-use umbel_sims::Host;
+use crate::mutant::{HasMutant, Mutant};
 
 /// The real window. The agents assume four times as much.
 pub(super) const WINDOW_TOKENS: u64 = 8192;

@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel_durable::{Durable, Failure, Letter, Turn, When};
-
 use umbel_sims::Snapshot;
 
 /// The event that the store rejects.

@@ -8,11 +8,10 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 use umbel_durable::store::shard_of;
 use umbel_durable::{Actors, Cursor, Durable, EventsError, Keys, Page, Which};
+use umbel_sims::__private::{Chance, TrialStore};
+use umbel_sims::Host;
 
 use super::bank::{Account, Courier, Payment, ToAccount, ToCourier};
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::TrialStore;
-use umbel_sims::Host;
 
 const TELLERS: u64 = 3;
 const RACERS: u8 = 4;

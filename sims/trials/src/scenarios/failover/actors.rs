@@ -6,10 +6,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel_durable::{Durable, Failure, Turn};
-
 use umbel_sims::__private::Place;
-use umbel_sims::Host;
-use umbel_sims::Snapshot;
+use umbel_sims::{Host, Snapshot};
 
 /// The holders that an actor may have in a row: the first, the next, each once more after a late claim, and one for balance.
 const HOLDERS_MAX: usize = 5;

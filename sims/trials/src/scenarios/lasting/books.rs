@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use umbel_ownership::Ownership;
-
 use umbel_sims::Host;
 
 /// An actor that all nodes call.

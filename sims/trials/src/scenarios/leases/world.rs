@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use umbel_grants::{Command, Grants, Renewal, SessionId, Setting};
 use umbel_protocol::{Incarnation, NodeId};
+use umbel_sims::__private::{Chance, Trace};
 
 use super::Mutant;
 use super::judge::Judge;
 use super::node::Node;
-use umbel_sims::__private::Chance;
-use umbel_sims::__private::Trace;
 
 /// The shortest and the longest step of the world's clock.
 const STEP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(150));

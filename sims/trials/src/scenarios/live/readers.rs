@@ -7,12 +7,12 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use umbel_actors::live::{Feed, FeedError, Position, Start};
+use umbel_sims::__private::Chance;
 
 use super::actors::FORGED;
 use super::site::{
     FEEDS_RESUME, PAUSE, PRESENCE_HEALS, ROOMS, STREAMS_WHOLE, Site, Story, WATCHES_FOLLOW,
 };
-use umbel_sims::__private::Chance;
 
 /// The number of the readers of events on a node.
 pub(super) const OF_EVENTS: usize = 6;

@@ -1,6 +1,5 @@
 //! The writer on each node, and the comparison of its readers with the actors after the faults.
 
-use crate::mutant::HasMutant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +10,12 @@ use umbel_cluster::Node;
 use umbel_durable::store::shard_of;
 use umbel_durable::{Actors, Durables, Failure, Options};
 use umbel_ownership::{EntityOptions, Ownership};
-
-use super::actors::{Board, BoardRef, Gauge, GaugeRef, Room, RoomRef};
-use crate::mutant::Mutant;
-use crate::scenarios::durable::persist;
 use umbel_sims::__private::Chance;
 use umbel_sims::Host;
+
+use super::actors::{Board, BoardRef, Gauge, GaugeRef, Room, RoomRef};
+use crate::mutant::{HasMutant, Mutant};
+use crate::scenarios::durable::persist;
 
 pub(super) const NODES: usize = 3;
 pub(super) const ROOMS: usize = 4;

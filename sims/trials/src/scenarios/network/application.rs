@@ -11,10 +11,10 @@ use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{AskError, Message, Reply};
 use umbel_cluster::{ClusterSubscription, ClusterTopic, Node};
 use umbel_ownership::Ownership;
+use umbel_sims::Host;
 
 use super::books::Books;
 use super::{NODES, VOTERS, rooms};
-use umbel_sims::Host;
 
 /// Pause between two asks of one receiver, and between two publications.
 const PAUSE: Duration = Duration::from_millis(250);

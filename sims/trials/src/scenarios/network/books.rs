@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use umbel_sims::__private::Episode;
+
 use super::rooms::Rooms;
 use super::{NODES, VOTERS};
-use umbel_sims::__private::Episode;
 
 /// An invariant of the scenario, which gets the world's time.
 type Holds = fn(&mut Books, &Episode, Duration) -> Result<(), String>;

@@ -1,6 +1,5 @@
 //! Topics to which each node publishes a single line, so that no next message can reveal its loss.
 
-use crate::mutant::HasMutant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -9,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel_actors::Message;
 use umbel_cluster::{ClusterSubscription, Gap, Node, TopicError};
+use umbel_sims::Host;
 
 use super::books::Books;
-use crate::mutant::Mutant;
-use umbel_sims::Host;
+use crate::mutant::{HasMutant, Mutant};
 
 /// The number of rooms. Each has its lines in one second of the run.
 const ROOMS: u64 = 20;

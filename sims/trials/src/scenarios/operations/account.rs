@@ -9,9 +9,9 @@ use umbel_actors::simple::ActorResult;
 use umbel_actors::{Message, Reply};
 use umbel_ownership::EntityContext;
 use umbel_ownership::entities::{AsyncEntity, EntityError, Parting};
+use umbel_sims::Host;
 
 use super::ledger::{Id, Ledger};
-use umbel_sims::Host;
 
 /// The account whose queue is full most of the time.
 pub(super) const HOT: u64 = 0;

@@ -8,11 +8,11 @@ use tokio::time::sleep;
 use umbel_actors::TellError;
 use umbel_cluster::Node;
 use umbel_ownership::{Entities, EntityOptions, Ownership};
+use umbel_sims::Host;
 
 use super::account::{Account, HOT, IDLE, Order};
 use super::ledger::Ledger;
 use super::witness::Witness;
-use umbel_sims::Host;
 
 pub(super) const ACCOUNTS: &str = "accounts";
 

@@ -7,13 +7,13 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_cluster::Node;
 use umbel_ownership::Ownership;
+use umbel_sims::__private::TrialHost;
+use umbel_sims::Host;
 
 use super::account::{ALARMED, HOT, IDLE, Order, PAYERS, SLOW};
 use super::application::{ACCOUNTS, Checked, Teller};
 use super::ledger::Ledger;
 use super::witness::Witness;
-use umbel_sims::__private::TrialHost;
-use umbel_sims::Host;
 
 const PAUSE: Duration = Duration::from_millis(200);
 

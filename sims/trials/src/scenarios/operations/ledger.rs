@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use umbel_grants::{Command, Grants};
 use umbel_ownership::__private::quorum::Progress;
-
-use crate::scenarios::ownership::{KEEPS_STATES, Process, Raft};
 use umbel_sims::__private::TrialHost;
 use umbel_sims::Host;
+
+use crate::scenarios::ownership::{KEEPS_STATES, Process, Raft};
 
 pub(super) const INVARIANTS: [&str; 10] = [
     "entity-once",

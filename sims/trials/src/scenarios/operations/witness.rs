@@ -1,13 +1,12 @@
 //! The view into the ownership of one process.
 
-use crate::mutant::HasMutant;
 use umbel_grants::{Command, Grants};
 use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
+use umbel_sims::Host;
 
 use super::ledger::Ledger;
-use crate::mutant::Mutant;
-use umbel_sims::Host;
+use crate::mutant::{HasMutant, Mutant};
 
 /// The probe that shows the table and the voter of one process to the [`Ledger`], and plants bugs.
 #[derive(Debug)]

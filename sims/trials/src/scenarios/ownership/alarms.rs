@@ -1,6 +1,5 @@
 //! Remembered entities: they must run again on each holder, without a message.
 
-use crate::mutant::HasMutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -9,11 +8,11 @@ use umbel_actors::Message;
 use umbel_ownership::{
     Entities, Entity, EntityContext, EntityOptions, KeyChanges, KeyStore, KeyStoreError, Ownership,
 };
+use umbel_sims::Host;
 
 use super::PAUSE;
 use super::application::Checked;
-use crate::mutant::Mutant;
-use umbel_sims::Host;
+use crate::mutant::{HasMutant, Mutant};
 
 const NAME: &str = "alarms";
 const KEYS: u64 = 3;

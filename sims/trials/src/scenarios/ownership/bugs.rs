@@ -1,12 +1,11 @@
 //! The bugs that are planted in the leader and on the disks of voters.
 
-use crate::mutant::HasMutant;
 use umbel_actors::storage::{Journal, JournalOptions};
 use umbel_grants::{Command, Grants};
+use umbel_sims::Host;
 
 use super::application::{COUNTERS, Checked, SINGLETON};
-use crate::mutant::Mutant;
-use umbel_sims::Host;
+use crate::mutant::{HasMutant, Mutant};
 
 /// Changes the commands that a leader has planned.
 pub(super) fn mislead(mutant: Mutant, table: &Grants, commands: &mut Vec<Command>) {

@@ -1,7 +1,6 @@
 //! The client of the scenarios of ownership. It neither votes nor runs owned actors, and
 //! is of a newer version than the other nodes.
 
-use crate::mutant::HasMutant;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -11,14 +10,14 @@ use tokio::time::{Instant, sleep, sleep_until};
 use umbel_actors::{Address, AskError, Message, Reply, Restart};
 use umbel_cluster::Node;
 use umbel_ownership::{Entities, Ownership, OwnershipError, Placed};
+use umbel_sims::Host;
 
 use super::actors::{Count, Counter, Signal};
 use super::application::{BEACON, COUNTERS, Checked, DUD, KEYS, RESTARTS, SINGLETON, SPAWNED, sum};
 use super::deadline::within;
 use super::{History, PAUSE, Stage, Table, VOTERS, alarms, persist};
-use crate::mutant::Mutant;
+use crate::mutant::{HasMutant, Mutant};
 use crate::scenarios::database::Database;
-use umbel_sims::Host;
 
 /// The next version of [`Signal`].
 #[derive(Message, Serialize, Deserialize)]

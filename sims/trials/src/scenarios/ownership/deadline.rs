@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
+use umbel_sims::{Host, Snapshot};
 
 use super::application::Checked;
 use super::{PAUSE, VOTERS};
-use umbel_sims::Host;
-use umbel_sims::Snapshot;
 
 /// The condition that the client waits for.
 #[derive(Default)]

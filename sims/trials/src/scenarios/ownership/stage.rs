@@ -1,6 +1,5 @@
 //! The events of owned actors, and the way in which a process reports them.
 
-use crate::mutant::HasMutant;
 use std::fmt;
 use std::sync::Arc;
 
@@ -8,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use umbel_grants::{Command, Grants};
 use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
+use umbel_sims::Host;
 
 use super::{History, bugs};
-use crate::mutant::Mutant;
-use umbel_sims::Host;
+use crate::mutant::{HasMutant, Mutant};
 
 /// A process: its machine, and its number.
 pub(crate) type Process = (usize, u32);

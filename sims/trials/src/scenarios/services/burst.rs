@@ -10,9 +10,7 @@ use umbel_modules::{Event, EventOptions, Registration, Runtime, WhenFull};
 
 use super::Office;
 use crate::mutant::Mutant;
-use crate::observation::Conclusion;
-use crate::observation::Observation;
-use crate::observation::Step;
+use crate::observation::{Conclusion, Observation, Step};
 
 const QUEUE_CAPACITY: usize = 2;
 const EVENTS_PER_BURST: usize = 8;

@@ -8,8 +8,7 @@ use umbel_services::{CallError, CallOptions, Executed, RequestId, ServiceManager
 use super::errand::{Errand, How, Often, Once};
 use super::{LEDGER, Office, Phase};
 use crate::mutant::Mutant;
-use crate::observation::Conclusion;
-use crate::observation::Observation;
+use crate::observation::{Conclusion, Observation};
 
 /// The longest pause between two calls.
 const PAUSE_MILLIS: u64 = 120;

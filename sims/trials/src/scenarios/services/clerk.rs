@@ -13,8 +13,7 @@ use super::Office;
 use super::caller::{Manner, ring};
 use super::errand::{Errand, How, Often, Once};
 use crate::mutant::Mutant;
-use crate::observation::Observation;
-use crate::observation::Step;
+use crate::observation::{Observation, Step};
 
 /// A service that behaves as each request demands.
 pub(super) struct Clerk {

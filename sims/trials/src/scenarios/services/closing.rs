@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use umbel_cluster::Node;
+use umbel_sims::Host;
 
 use super::{Office, Phase, caller};
-use umbel_sims::Host;
 
 /// Time after the faults within which all nodes must find all services.
 const WELL_WITHIN: Duration = Duration::from_secs(30);

@@ -1,9 +1,9 @@
 //! The scenarios of the application of services: three nodes, ten seconds, four faults.
 
-use super::{CLERK, LEDGER, ORDERS};
 use umbel_sims::__private::TrialWorld;
-use umbel_sims::Faults;
-use umbel_sims::World;
+use umbel_sims::{Faults, World};
+
+use super::{CLERK, LEDGER, ORDERS};
 
 pub(crate) const NAME: &str = "services";
 pub(crate) const RELOAD: &str = "reload";

@@ -6,12 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use umbel_cluster::{Observe, Severity};
 use umbel_observe::schema::{Data, Finding, Request};
-use umbel_sims::Fault;
-use umbel_sims::Host;
-use umbel_sims::Lane;
-use umbel_sims::NetworkFault;
-use umbel_sims::Plan;
-use umbel_sims::World;
+use umbel_sims::{Fault, Host, Lane, NetworkFault, Plan, World};
 
 use super::{FAULT_AT, SECOND, ask, named, only, watch};
 

@@ -6,8 +6,7 @@ use umbel::actors::storage::{Journal, JournalOptions};
 use umbel_ownership::__private::quorum::{
     COMMAND_BYTES_MAX, ChangeError, FormError, NotLeader, StartError, Undecided, Voter,
 };
-use umbel_sims::Disk;
-use umbel_sims::FailedSync;
+use umbel_sims::{Disk, FailedSync};
 
 use super::group::{all, has, leader, propose, run};
 

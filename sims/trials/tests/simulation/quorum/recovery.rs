@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use umbel_ownership::__private::quorum::{Recovery, RecoveryError, Voter};
-use umbel_sims::Disk;
-use umbel_sims::FailedSync;
+use umbel_sims::{Disk, FailedSync};
 
 use super::Numbers;
 use super::group::{NODES, all, fill, has, leader, propose, run};
