@@ -1,14 +1,16 @@
 //! The first start of a cluster under faults, while nodes declare kinds and change settings. A new cluster has voters, and
-//! one of an earlier release has left a shared log of format 1.
+//! one of an earlier release has left a shared log or the files of three voters, in format 1.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::time::Duration;
 
+use serde::Serialize;
 use tokio::time::sleep;
 use umbel::Node;
 use umbel::durable::StoreLog;
 use umbel_actors::codec;
+use umbel_actors::storage::{Journal, JournalOptions};
 use umbel_grants::{self as grants, Command, Enrolment, Grants, Name, Policy, SessionId};
 use umbel_ownership::__private::Write;
 use umbel_ownership::__private::probe::{Probe, Safeguard};
@@ -20,6 +22,8 @@ use umbel_sims::{Faults, Host, World};
 use crate::sweep;
 
 const PAUSE: Duration = Duration::from_millis(200);
+
+const VOTERS: usize = 3;
 
 type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -36,6 +40,18 @@ struct Copies {
     tables: BTreeMap<u64, Grants>,
     violation: Option<String>,
 }
+
+/// The stored data with which a cluster starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Nothing,
+    OldLog,
+    OldFiles,
+}
+
+/// The machines that have got their old file.
+#[derive(Default)]
+struct HaveOldFile(BTreeSet<usize>);
 
 /// True once the database has the old log.
 #[derive(Default)]
@@ -102,12 +118,47 @@ fn old_commands() -> Vec<Command> {
     ]
 }
 
-/// Makes one attempt to store that log. Returns whether it has succeeded.
+/// Encodes a command or a record in version 1.
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = vec![1];
+    codec::encode(value, &mut bytes, usize::MAX).unwrap();
+    bytes
+}
+
+/// Returns the records of a voter with that log. The first voter has led, and the last one lacks the pause.
+fn old_records(machine: usize) -> Vec<Vec<u8>> {
+    // Each variant is a pair of its position and its fields.
+    let nodes = BTreeMap::from([(1_u64, "n0"), (2, "n1"), (3, "n2")]);
+    let (id, node) = nodes.iter().nth(machine).unwrap();
+    let voters = vec![nodes.keys().collect::<Vec<_>>()];
+    let mut records = vec![
+        encode(&(0_u8, ("umbel quorum", "sim", node, id))),
+        encode(&(1_u8, (1_u64, Some(1_u64), true))),
+        encode(&(2_u8, ((0_u64, 0_u64), (2_u8, (&voters, &nodes))))),
+        encode(&(2_u8, ((1_u64, 1_u64), 0_u8))),
+    ];
+    let count = if machine == 2 { 3 } else { usize::MAX };
+    for (index, command) in (2_u64..).zip(old_commands()).take(count) {
+        records.push(encode(&(2_u8, ((1_u64, index), (1_u8, vec![encode(&command)])))));
+    }
+    records
+}
+
+/// Makes one attempt to store the file of this machine's voter. Returns whether it has succeeded.
+async fn store_old_file(host: &Host) -> bool {
+    let (storage, path) = (host.storage(), "ownership.journal".parse().unwrap());
+    // An earlier attempt may have left a part.
+    let _ = storage.remove(&path).await;
+    let opened = Journal::open(&*storage, &path, JournalOptions::default(), |_| {}).await;
+    let Ok(mut journal) = opened else { return false };
+    let records = old_records(host.number());
+    journal.replayed().records == 0 && journal.append_and_sync(&records).await.is_ok()
+}
+
+/// Makes one attempt to store the shared log. Returns whether it has succeeded.
 async fn store_old_log(host: &Host, node: &Node) -> bool {
     let hex = |command: &Command| {
-        let mut bytes = vec![1];
-        codec::encode(command, &mut bytes, usize::MAX).unwrap();
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+        encode(command).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
     };
     let batch: Vec<_> = old_commands().iter().map(hex).collect();
     let (old, new) = (node.system().random().cast_signed(), node.system().random().cast_signed());
@@ -121,13 +172,16 @@ async fn store_old_log(host: &Host, node: &Node) -> bool {
     log.claim(old).await.is_ok() && log.write(&write).await.is_ok()
 }
 
-fn has_voters(seed: u64) -> bool {
-    seed.is_multiple_of(2)
-}
-
-async fn join(host: &Host, node: &Node, seed: u64) -> Ownership {
+async fn join(host: &Host, node: &Node, origin: Origin) -> Ownership {
+    let has_old_file = || host.oracle::<HaveOldFile>().lock().0.contains(&host.number());
+    while origin == Origin::OldFiles && host.number() < VOTERS && !has_old_file() {
+        if store_old_file(host).await {
+            host.oracle::<HaveOldFile>().lock().0.insert(host.number());
+        }
+        sleep(PAUSE).await;
+    }
     let has_old_log = || host.oracle::<HasOldLog>().lock().0;
-    while !has_voters(seed) && !has_old_log() {
+    while origin == Origin::OldLog && !has_old_log() {
         if host.number() == 0 && store_old_log(host, node).await {
             host.oracle::<HasOldLog>().lock().0 = true;
         }
@@ -135,18 +189,18 @@ async fn join(host: &Host, node: &Node, seed: u64) -> Ownership {
     }
     until_ok(|| {
         let builder = Ownership::builder(node).probe(Witness(host.clone()));
-        if has_voters(seed) {
-            builder.start()
-        } else {
+        if origin == Origin::OldLog {
             builder.shared_log(StoreLog::new(host.store())).start()
+        } else {
+            builder.start()
         }
     })
     .await
 }
 
 /// Competes for kinds, with another type on each node.
-async fn compete(host: Host, node: Node, seed: u64) {
-    let owned = join(&host, &node, seed).await;
+async fn compete(host: Host, node: Node, origin: Origin) {
+    let owned = join(&host, &node, origin).await;
     for name in "abcdefghijklmnopqrstuvwxyz".matches(char::is_alphabetic) {
         let _ = match host.number() {
             0 => owned.offer(&Kind::new(name), |_: u8| Idle).await,
@@ -157,10 +211,10 @@ async fn compete(host: Host, node: Node, seed: u64) {
     }
 }
 
-async fn operate(host: Host, node: Node, seed: u64) -> Checked<()> {
-    let owned = join(&host, &node, seed).await;
+async fn operate(host: Host, node: Node, origin: Origin) -> Checked<()> {
+    let owned = join(&host, &node, origin).await;
     sleep(PAUSE * (node.system().random() % 20) as u32).await;
-    if has_voters(seed) {
+    if origin == Origin::Nothing {
         until_ok(|| owned.pause_balancing()).await;
     }
     host.wait_for_end_of_faults().await;
@@ -171,27 +225,38 @@ async fn operate(host: Host, node: Node, seed: u64) -> Checked<()> {
     Ok(())
 }
 
+fn raise(seed: u64, origin: Origin) {
+    let world = World::new(seed).strict().nodes(VOTERS, move |host: Host| async move {
+        let node = host.node().start().await?;
+        let (system, competing) = (node.system().clone(), compete(host, node.clone(), origin));
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = system.stopped() => {}
+                () = competing => {}
+            }
+        });
+        Checked::Ok(node)
+    });
+    let world =
+        world.workload(move |host, node| operate(host, node, origin)).faults(Faults::Random(5));
+    let world = world.invariant("table", |snapshot| {
+        snapshot.oracle::<Copies>().lock().violation.clone().map_or(Ok(()), Err)
+    });
+    let outcome = world.run_once();
+    assert!(outcome.ok, "{outcome}");
+}
+
 #[test]
 fn a_raise_under_faults_keeps_the_copies_equal_the_types_apart_and_the_settings() {
     for seed in sweep::seeds(umbel_testkit::size(10, 30)) {
-        let world = World::new(seed).strict().nodes(3, move |host: Host| async move {
-            let node = host.node().start().await?;
-            let (system, competing) = (node.system().clone(), compete(host, node.clone(), seed));
-            tokio::spawn(async move {
-                tokio::select! {
-                    biased;
-                    () = system.stopped() => {}
-                    () = competing => {}
-                }
-            });
-            Checked::Ok(node)
-        });
-        let world =
-            world.workload(move |host, node| operate(host, node, seed)).faults(Faults::Random(5));
-        let world = world.invariant("table", |snapshot| {
-            snapshot.oracle::<Copies>().lock().violation.clone().map_or(Ok(()), Err)
-        });
-        let outcome = world.run_once();
-        assert!(outcome.ok, "{outcome}");
+        raise(seed, if seed.is_multiple_of(2) { Origin::Nothing } else { Origin::OldLog });
+    }
+}
+
+#[test]
+fn three_voters_with_old_files_of_different_lengths_raise_their_table_under_faults() {
+    for seed in sweep::seeds(umbel_testkit::size(5, 15)) {
+        raise(seed, Origin::OldFiles);
     }
 }
