@@ -18,6 +18,11 @@ pub(crate) trait Api {
     /// Returns rig's encoder and decoder. Its key and its URL are never used.
     fn wire(conversation: &Conversation) -> Self::Wire;
 
+    /// Returns the name by which rig knows a model.
+    fn bare_name(model: &str) -> &str {
+        model
+    }
+
     /// Returns the path below the client's URL.
     fn path(conversation: &Conversation) -> String;
 

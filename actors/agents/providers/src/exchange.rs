@@ -21,7 +21,7 @@ pub(crate) async fn exchange<A: Api>(
     let (progress, (mut parameters, limit)) = (Progress::default(), parameters::<A>(conversation));
     let removed = parameters.iter().filter(|it| it.1.is_null()).map(|it| it.0.clone()).collect();
     parameters.retain(|_, it| !it.is_null());
-    let mut request = request(conversation, A::OPAQUE)?;
+    let mut request = request::<A>(conversation)?;
     (request.max_tokens, request.additional_params) = (Some(limit), Some(parameters.into()));
     let path = A::path(conversation);
     let relay = Relay { endpoint: endpoint.clone(), path, removed, progress: progress.clone() };

@@ -44,11 +44,14 @@ impl Api for GenerateContent {
     const LIMIT: &str = "/generationConfig/maxOutputTokens";
 
     fn wire(conversation: &Conversation) -> Self::Wire {
-        // rig refuses a gateway's name such as `google/gemini-3-pro:fast`. The path keeps all of it.
-        let model = model(conversation);
-        let model = model.rsplit_once('/').map_or(model, |(_, last)| last);
-        let model = model.split_once(':').map_or(model, |(first, _)| first);
+        let model = Self::bare_name(model(conversation));
         completion::GenerateContent::new(GeminiConfig::new(""), model)
+    }
+
+    fn bare_name(model: &str) -> &str {
+        // rig refuses a gateway's name such as `google/gemini-3-pro:fast`. The path keeps all of it.
+        let model = model.rsplit_once('/').map_or(model, |(_, last)| last);
+        model.split_once(':').map_or(model, |(first, _)| first)
     }
 
     fn path(conversation: &Conversation) -> String {

@@ -31,9 +31,8 @@ pub(crate) fn parameters<A: Api>(conversation: &Conversation) -> (Map<String, Va
     (all, limit)
 }
 
-pub(crate) fn request(
+pub(crate) fn request<A: Api>(
     conversation: &Conversation,
-    opaque: &str,
 ) -> Result<CompletionRequest, ModelError> {
     let (instructions, mut calls) = (conversation.instructions(), &[][..]);
     let mut history = Vec::new();
@@ -44,7 +43,8 @@ pub(crate) fn request(
             Message::User(content) => user(content).into(),
             Message::Assistant(answer) => {
                 calls = &answer.calls;
-                assistant(answer, answer.opaque.get(opaque).filter(|_| keeps_reasoning)).into()
+                let stored = answer.opaque.get(A::OPAQUE).filter(|_| keeps_reasoning);
+                assistant::<A>(answer, stored).into()
             }
             Message::Results(all) => results(all, calls).into(),
         });
@@ -129,12 +129,16 @@ fn call_id(id: &str) -> CallId {
 }
 
 /// Returns an answer with the provider's own blocks, if they are stored. The agent's text and calls take precedence.
-fn assistant(answer: &Answer, stored: Option<&Value>) -> AssistantMessage {
+fn assistant<A: Api>(answer: &Answer, stored: Option<&Value>) -> AssistantMessage {
     let stored = stored.map(AssistantMessage::deserialize).transpose().unwrap_or_else(|_| {
         tracing::warn!(target: "umbel::agent", "the stored reasoning of an answer is unreadable");
         None
     });
     let (mut message, mut calls) = (stored.unwrap_or_default(), answer.calls.iter());
+    // Stored reasoning can have a gateway's whole name, which rig would take for another model.
+    if let Some(origin) = &mut message.origin {
+        origin.model = A::bare_name(&origin.model).to_owned();
+    }
     if text_of(&message.content) != answer.text {
         message.content.retain(|it| !matches!(it, AssistantContent::Text(_)));
         let first_call =

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use umbel_agents::{CachedTokens, Finish, ModelError, ModelRequest};
 
 use crate::mock::*;
-use crate::suite::{ask, hi};
+use crate::suite::{add_step, ask, hi, with_tools};
 
 pub(crate) struct Gemini;
 
@@ -202,6 +202,19 @@ impl Dialect for Gateway {
 async fn a_gateway_gets_its_own_name_of_the_model() {
     let mock = Mock::<Gateway>::start().await;
     assert_eq!(ask(&mock.client(), &hi()).await.unwrap().text, "Hello there.");
+}
+
+#[tokio::test]
+async fn reasoning_that_is_stored_under_a_gateways_name_goes_back_only_to_that_model() {
+    for (model, is_own) in [(Gateway::MODEL, true), ("google/gemini-3-flash-preview:fast", false)] {
+        let (mock, mut request) = (Mock::<Gateway>::start().await, with_tools(&["shop.pay"]));
+        mock.calls(&[("shop_pay", json!({ "cents": 1 })), ("shop_pay", json!({ "cents": 2 }))]);
+        let mut answer = ask(&mock.client(), &request).await.unwrap();
+        answer.opaque.get_mut("gemini/1").unwrap()["origin"]["model"] = model.into();
+        add_step(&mut request, answer);
+        ask(&mock.client(), &request).await.unwrap();
+        assert_eq!(mock.seen().is_signed, is_own, "{:#}", mock.seen().body);
+    }
 }
 
 #[tokio::test]
