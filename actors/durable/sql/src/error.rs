@@ -60,6 +60,9 @@ const FENCED: &str = "UM001";
 /// The state with which a commit reports locked rows. The detail is the list of their keys.
 const LOCKED: &str = "UM002";
 
+/// The state with which migration 3 reports a running process of 0.1.
+const OLDER_NODE: &str = "UM003";
+
 /// The state after a wait for a lock has timed out.
 const LOCK_TIMEOUT: &str = "55P03";
 
@@ -83,6 +86,9 @@ const READ_ONLY: [&str; 2] = ["25006", "8"];
 /// Classifies the error of a migration. One about the rights on the history has its own advice.
 pub(crate) fn of_migration(why: MigrateError) -> OpenStoreError {
     match why {
+        MigrateError::Failed { why, .. } if has_code(&why, &[OLDER_NODE]) => {
+            OpenStoreError::OlderNode
+        }
         MigrateError::Failed { why, .. } if has_code(&why, &[DENIED]) => {
             OpenStoreError::Denied(why.to_string())
         }

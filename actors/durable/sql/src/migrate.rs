@@ -1,18 +1,19 @@
 //! The migrations of the store. Only this module knows the tables and rows of earlier releases.
 //!
 //! Migration 3 is one transaction, so a kill undoes it, and the lock for migrations lets one process run it. It needs
-//! all nodes of 0.1 to have stopped, and it fences those that [`older_nodes`] has missed.
+//! all nodes of 0.1 to have stopped, and it fences those that it has missed. On PostgreSQL, its script looks for them.
 //!
 //! Each release refuses a migration here that it does not know. So an addition beside which earlier nodes of 0.2 can
 //! run belongs into a history of its own, whose name begins with [`MODULE`].
 
-mod older_nodes;
+use std::path::Path;
 
 use umbel_database::__private::{before_migration, migrate_own, migrate_own_until};
 use umbel_database::sqlx::{self, AnyConnection, Executor};
 use umbel_database::{Database, DatabaseKind, Migration};
 
 use crate::error::{self, OpenStoreError};
+use crate::lock::Lock;
 use crate::rows::texts;
 
 /// The name of the store in the table `umbel_migrations`.
@@ -47,15 +48,8 @@ const HAS_META: &str = "SELECT name FROM pragma_table_info('umbel_mail') WHERE n
 
 /// Runs the pending migrations, and checks that this release may use the result.
 pub(crate) async fn run(database: &Database) -> Result<(), OpenStoreError> {
-    let earlier = migrate_own_until(database, MODULE, MIGRATIONS, ONE_SCHEMA - 1).await;
-    if earlier.map_err(error::of_migration)?.version < Some(ONE_SCHEMA) {
-        if older_nodes::any_runs(database).await.map_err(error::of_migration)? {
-            return Err(OpenStoreError::OlderNode);
-        }
-        if database.kind() == DatabaseKind::Sqlite {
-            let added = before_migration(database, MODULE, ONE_SCHEMA, add_meta).await;
-            added.map_err(error::of_migration)?;
-        }
+    if database.kind() == DatabaseKind::Sqlite {
+        prepare_file(database).await?;
     }
     let migrated = migrate_own(database, MODULE, MIGRATIONS).await.map_err(error::of_migration)?;
     check_release(database).await?;
@@ -63,6 +57,24 @@ pub(crate) async fn run(database: &Database) -> Result<(), OpenStoreError> {
         Some(&version) => Err(OpenStoreError::Newer(version)),
         None => Ok(()),
     }
+}
+
+/// Does the steps before migration 3 that a script for SQLite cannot do.
+async fn prepare_file(database: &Database) -> Result<(), OpenStoreError> {
+    let earlier = migrate_own_until(database, MODULE, MIGRATIONS, ONE_SCHEMA - 1).await;
+    if earlier.map_err(error::of_migration)?.version >= Some(ONE_SCHEMA) {
+        return Ok(());
+    }
+    // A process that runs actors or a shared log has this lock, also while it is paused. No store of 0.2 is open yet.
+    let file = database.url().path().map(Path::to_owned);
+    let is_locked = before_migration(database, MODULE, ONE_SCHEMA, async move |_| {
+        Ok(file.is_some_and(|it| Lock::is_taken(&it)))
+    });
+    if is_locked.await.map_err(error::of_migration)? == Some(true) {
+        return Err(OpenStoreError::OlderNode);
+    }
+    let added = before_migration(database, MODULE, ONE_SCHEMA, add_meta).await;
+    added.map(drop).map_err(error::of_migration)
 }
 
 /// Runs the pending migrations in an open transaction of SQLite, and records nothing. The caller rolls them back.

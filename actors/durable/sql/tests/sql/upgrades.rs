@@ -3,6 +3,7 @@
 use std::assert_matches;
 use std::cell::Cell;
 use std::fs::File;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ const VERSION: &str = "SELECT max(version) FROM umbel_migrations WHERE module = 
 /// The message `[7]` with the mark of a buffered value and that of a trace context.
 const TRACED: &str = include_str!("formats/traced-1.json");
 const CRASHES: &str = "\nturns that have begun and not ended: ";
+
+const READ_SHARDS: &str = "SELECT count(*) FROM umbel_shard";
 
 /// Takes a snapshot that stays open.
 const SNAPSHOT: &str = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1";
@@ -240,18 +243,22 @@ async fn the_migration_is_refused_until_older_processes_have_released_the_file(s
     check(site, &site.open().await).await;
 }
 
-on!(postgres, pgbouncer: the_migration_is_refused_until_older_nodes_have_ended);
-async fn the_migration_is_refused_until_older_nodes_have_ended(site: &Site) {
-    // An idle holder claims its shard only if it has lost that.
-    let holder = "SELECT umbel_claim_1('Account', '[8]', 7) FROM umbel_shard
-        WHERE (kind, shard) = ('Account', 8) AND stamp <> 7";
+on!(postgres, pgbouncer: the_migration_is_refused_until_older_nodes_have_ended_and_leaves_them_their_shards);
+async fn the_migration_is_refused_until_older_nodes_have_ended_and_leaves_them_their_shards(
+    site: &Site,
+) {
+    // The holder of a long turn only reads, and so does an idle projection.
+    let holder = "SELECT * FROM umbel_read_1('Account', '[8]', '[]', '[]', '[]', '[]', 1, 1, 1)";
+    let projection = "SELECT * FROM umbel_events_1('Account', '[0]', 1, 1)";
+    let committer = "SELECT umbel_claim_1('Account', '[8]', 7)";
     let leader = "SELECT umbel_commit_1(kind, stamp + 1,
             json_build_array(json_build_object('shard', 0, 'stamp', stamp, 'version', 1, 'events', 0))::text,
             '[]', '[]', '[]', '[]', '[]', '[]', '[]')::text
         FROM umbel_shard WHERE kind = '$umbel/ownership'";
     load_0_1_2(site).await;
     site.execute("SELECT umbel_claim_1('$umbel/ownership', '[0]', 1)").await;
-    for step in [holder, leader] {
+    for step in [holder, projection, leader, committer] {
+        let dump = if step == committer { Some(hold(site, READ_SHARDS).await) } else { None };
         site.execute(step).await;
         let has_ended = Cell::new(false);
         let node = async {
@@ -265,9 +272,30 @@ async fn the_migration_is_refused_until_older_nodes_have_ended(site: &Site) {
             assert_refused(site).await;
             has_ended.set(true);
         });
+        if let Some(dump) = dump {
+            dump.rollback().await.unwrap();
+        }
+        assert_eq!(site.number("SELECT count(*) FROM umbel_shard WHERE stamp = 0").await, 0);
     }
     // The nodes have not given their shards up, as after a kill.
     check(site, &site.open().await).await;
+}
+
+on!(postgres: a_single_read_of_the_shards_does_not_refuse_the_migration);
+async fn a_single_read_of_the_shards_does_not_refuse_the_migration(site: &Site) {
+    let locks = "SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid)
+        WHERE datname = current_database() AND relation = 'umbel_shard'::regclass AND mode = 'AccessExclusiveLock'";
+    load_0_1_2(site).await;
+    let monitor = async {
+        site.until(locks, 1).await;
+        site.execute(READ_SHARDS).await;
+        pending::<()>().await;
+    };
+    let store = select! {
+        store = site.open() => store,
+        () = monitor => unreachable!("the monitor has no end"),
+    };
+    check(site, &store).await;
 }
 
 on!(sqlite, postgres: an_older_node_cannot_start_claim_commit_or_tell_after_the_migration);

@@ -3,6 +3,43 @@
 
 SET LOCAL statement_timeout = 0;
 
+-- The search for a running process of 0.1. Each holder of shards, shared log and projection uses `umbel_shard` at least
+-- once a second, so it soon waits for this lock. It gets the table back at once, and loses nothing.
+-- A single sign can come from a monitor or a dump, so only the second one refuses the migration.
+DO $$
+DECLARE
+    commits numeric := (SELECT sum(version) FROM umbel_shard);
+    earlier numeric;
+    signs int := 0;
+BEGIN
+    IF commits IS NULL THEN RETURN; END IF;
+    SET LOCAL lock_timeout = 250;
+    WHILE signs < 2 LOOP
+        BEGIN
+            LOCK umbel_shard;
+            FOR look IN 1..150 LOOP
+                PERFORM pg_sleep(0.02);
+                PERFORM FROM pg_catalog.pg_locks WHERE NOT granted AND relation = 'umbel_shard'::regclass
+                    AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database());
+                IF FOUND THEN RAISE object_in_use; END IF;
+            END LOOP;
+            RETURN;
+        EXCEPTION
+            WHEN object_in_use THEN
+                signs := signs + 1;
+            -- A long transaction is in the way. Meanwhile, only commits show.
+            WHEN lock_not_available THEN
+                earlier := commits;
+                commits := (SELECT sum(version) FROM umbel_shard);
+                signs := signs + (commits IS DISTINCT FROM earlier)::int;
+        END;
+        PERFORM pg_sleep(1);
+    END LOOP;
+    RAISE 'a process of Umbel 0.1 uses the tables' USING ERRCODE = 'UM003';
+END $$;
+
+SET LOCAL lock_timeout = 0;
+
 -- Commits lock the tables in this order.
 LOCK umbel_shard, umbel_mail;
 

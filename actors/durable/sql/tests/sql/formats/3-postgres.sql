@@ -1,4 +1,4 @@
 INSERT INTO umbel_migrations (module, version, name, checksum)
-    VALUES ('umbel-durable', 3, 'one schema', '724cd260d64bd963eaada03d1d339e1ef4c9ace1664f1ea2cb1eeef4633fdab3');
+    VALUES ('umbel-durable', 3, 'one schema', 'db61e175086cdd18cc6fe761f67b15e24494f51c118533491024d2755e208f85');
 INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message, layout, meta) VALUES ('counter', 0, 50, 2, 1, 0, 'a', '7', 3,
     '{"traceparent":"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01","tracestate":"a=1","buffered":true,"postponed":true,"crashes":2}');
