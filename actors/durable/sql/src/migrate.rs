@@ -10,7 +10,7 @@ use std::path::Path;
 
 use umbel_database::__private::{before_migration, migrate_own, migrate_own_until};
 use umbel_database::sqlx::{self, AnyConnection, Executor};
-use umbel_database::{Database, DatabaseKind, Migration};
+use umbel_database::{Database, DatabaseKind, MigrateError, Migration};
 
 use crate::error::{self, OpenStoreError};
 use crate::lock::Lock;
@@ -47,7 +47,29 @@ const LAST_MIGRATION: &str =
 const HAS_META: &str = "SELECT name FROM pragma_table_info('umbel_mail') WHERE name = 'meta'";
 
 /// Runs the pending migrations, and checks that this release may use the result.
+///
+/// Migration 3 takes longer with each marked message, so the wait for another process has no limit while it is pending.
 pub(crate) async fn run(database: &Database) -> Result<(), OpenStoreError> {
+    loop {
+        let outcome = attempt(database).await;
+        let is_locked =
+            matches!(outcome, Err(OpenStoreError::Migrate(MigrateError::Locked { .. })));
+        if !is_locked || !needs_upgrade(database).await {
+            return outcome;
+        }
+        tracing::warn!(
+            "the tables of durable actors need an upgrade; waiting for another process that migrates"
+        );
+    }
+}
+
+/// Returns whether the tables are those of a release 0.1. A new database has no history to read.
+async fn needs_upgrade(database: &Database) -> bool {
+    let query = format!("SELECT '' WHERE ({LAST_MIGRATION}) BETWEEN 1 AND {ONE_SCHEMA} - 1");
+    texts(database, query).await.is_ok_and(|it| !it.is_empty())
+}
+
+async fn attempt(database: &Database) -> Result<(), OpenStoreError> {
     if database.kind() == DatabaseKind::Sqlite {
         prepare_file(database).await?;
     }

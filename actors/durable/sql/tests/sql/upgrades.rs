@@ -11,9 +11,10 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::{join, select};
 use umbel::database::sqlx::{AssertSqlSafe, Executor};
-use umbel::database::{Database, Migration};
+use umbel::database::{Database, MigrateError, Migration};
 use umbel::durable::store::{Committed, Deployment, Mail, NEVER};
 use umbel::durable::{CopyOptions, OpenStoreError, SqlStore, Store};
+use umbel_testkit::log::Warnings;
 use umbel_testkit::postgres::Server;
 
 use crate::calls::{KIND, PARENT, claim, mail, plain, set};
@@ -22,7 +23,7 @@ use crate::formats::{CHANGES_2, check, load_0_1_1, load_0_1_2, load_2};
 use crate::locks::hold;
 use crate::queues::near;
 use crate::schema::runnable;
-use crate::site::{Site, database};
+use crate::site::{LONG, Site, database, options};
 
 const VERSION: &str = "SELECT max(version) FROM umbel_migrations WHERE module = 'umbel-durable'";
 
@@ -210,6 +211,31 @@ async fn four_nodes_begin_the_migration_at_once_beside_another_program(site: &Si
     for store in join_all((0..4).map(start)).await {
         check_marks(&store).await;
     }
+}
+
+on!(sqlite, postgres: a_start_waits_beyond_its_limit_for_the_upgrade_but_for_no_other_migration);
+async fn a_start_waits_beyond_its_limit_for_the_upgrade_but_for_no_other_migration(site: &Site) {
+    let warnings = Warnings::record();
+    let lock = match site.file("") {
+        Some(_) => "SELECT 1".to_owned(),
+        None => format!("SELECT pg_advisory_xact_lock({})::text", i64::from_be_bytes(*b"umbel-mi")),
+    };
+    load_0_1_2(site).await;
+    let mut hasty = options(&site.url);
+    hasty.migrate_within = Duration::from_millis(200);
+    hasty.busy_within = Duration::from_secs(1);
+    let hasty = Database::open_with(hasty).await.unwrap();
+    let other = hold(site, &lock).await;
+    let (opened, ()) = join!(SqlStore::new(hasty.clone()), async {
+        let waits = async || warnings.text().contains("waiting for another process that migrates");
+        umbel_testkit::until(LONG, "the warning", waits).await;
+        other.rollback().await.unwrap();
+    });
+    opened.unwrap();
+
+    let _other = hold(site, &lock).await;
+    let why = SqlStore::new(hasty).await.unwrap_err();
+    assert_matches!(why, OpenStoreError::Migrate(MigrateError::Locked { .. }));
 }
 
 on!(postgres: the_migration_waits_for_the_open_transaction_of_an_older_process);
