@@ -51,6 +51,8 @@ pub struct StoredMessage {
     pub due: Option<SystemTime>,
     /// The number of its failed attempts.
     pub attempts: u32,
+    /// The number of its turns that have begun and not ended, as when its process was killed. A running turn can count.
+    pub crashes: u8,
     /// The reason of the last failure or postponement.
     pub error: Option<Arc<str>>,
 }
@@ -142,6 +144,7 @@ fn stored(mail: &Mail) -> StoredMessage {
         sent: UNIX_EPOCH + duration(mail.sent),
         due: (mail.due != NEVER).then(|| UNIX_EPOCH + duration(mail.time())),
         attempts: mail.attempts,
+        crashes: mail.meta.crashes,
         error: mail.error.clone(),
     }
 }

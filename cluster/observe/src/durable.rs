@@ -85,6 +85,7 @@ fn shown(letter: &Letter, has_message: bool, bytes_max: usize) -> StoredLetter {
         sent: Time(letter.sent),
         due: letter.due.map(Time),
         attempts: letter.attempts,
+        crashes: letter.crashes,
         error: clean_within(&letter.error, bytes_max),
         message: has_message.then(|| clean_within(&letter.message, bytes_max)),
         message_bytes: letter.message.len() as u64,

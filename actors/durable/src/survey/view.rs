@@ -168,6 +168,7 @@ fn letter_to(key: &str, it: StoredMessage) -> Letter {
         sent: time(it.sent),
         due: it.due.map(time),
         attempts: it.attempts.into(),
+        crashes: it.crashes.into(),
         error: it.error.unwrap_or_default(),
         message: it.message,
     }
@@ -204,6 +205,7 @@ fn letter(Waiting { mail, .. }: Waiting) -> Letter {
         sent: mail.sent.max(0).unsigned_abs(),
         due: None,
         attempts: mail.attempts.into(),
+        crashes: mail.meta.crashes.into(),
         error: mail.error.unwrap_or_default(),
         message: mail.message,
     }

@@ -154,6 +154,8 @@ pub struct Letter {
     pub due: Option<u64>,
     /// Number of its attempts.
     pub attempts: u64,
+    /// Number of its turns that have begun and not ended.
+    pub crashes: u64,
     /// The reason of the last failure.
     pub error: Arc<str>,
     /// The message, as JSON.

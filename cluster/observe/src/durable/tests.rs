@@ -129,8 +129,8 @@ fn a_change_that_names_no_letter_does_not_mean_all() {
 fn a_page_of_the_worst_texts_leaves_room_in_an_answer() {
     let text = || Arc::from("\"".repeat(1 << 20));
     let (key, reminder, error, message) = (text(), Some(text()), text(), text());
-    let (id, sent, attempts) = (i64::MIN, u64::MAX, u64::MAX);
-    let letter = Letter { id, key, reminder, sent, due: None, attempts, error, message };
+    let (id, sent, attempts, crashes) = (i64::MIN, u64::MAX, u64::MAX, u64::MAX);
+    let letter = Letter { id, key, reminder, sent, due: None, attempts, crashes, error, message };
     assert!(
         20 * crate::schema::json(&shown(&letter, true, LETTER_TEXT_BYTES_MAX)).len()
             < crate::schema::ANSWER_BYTES_MAX / 2

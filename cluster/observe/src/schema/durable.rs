@@ -82,6 +82,8 @@ pub struct StoredLetter {
     pub due: Option<Time>,
     /// Number of its attempts.
     pub attempts: u64,
+    /// Number of its turns that have begun and not ended.
+    pub crashes: u64,
     /// The reason of the last failure.
     pub error: String,
     /// The beginning of the message's JSON, if the node allows `messages`.

@@ -127,6 +127,17 @@ async fn a_tell_in_a_transaction_has_its_trace_beside_its_message(site: &Site) {
     assert_eq!(stored.meta.trace, Some(Arc::new(trace())));
 }
 
+on!(sqlite, postgres: an_inspection_shows_the_crashes_of_a_message);
+async fn an_inspection_shows_the_crashes_of_a_message(site: &Site) {
+    let bank = Bank::start(&site.open().await).await;
+    bank.accounts.get("ada").subscribe().await.unwrap();
+    site.execute(r#"UPDATE umbel_mail SET meta = '{"crashes":2}' WHERE name = 'gift'"#).await;
+    let mail = bank.accounts.inspect("ada").await.unwrap().mail;
+    let mut crashes = Vec::from_iter(mail.iter().map(|it| (it.name.as_deref(), it.crashes)));
+    crashes.sort_unstable();
+    assert_eq!(crashes, [(Some("gift"), 2), (Some("interest"), 0)]);
+}
+
 on!(sqlite, postgres: only_meta_postpones_mail_and_a_wrong_one_stops_no_read);
 async fn only_meta_postpones_mail_and_a_wrong_one_stops_no_read(site: &Site) {
     let store = site.open().await;

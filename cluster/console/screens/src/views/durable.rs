@@ -171,6 +171,7 @@ pub(super) fn facts(letter: &StoredLetter) -> Vec<(String, Cell)> {
         ("Sent", Some(text(&letter.sent.to_string()))),
         ("Due", letter.due.map(|it| text(&it.to_string()))),
         ("Attempts", Some(figure(letter.attempts))),
+        ("Crashes", (letter.crashes > 0).then(|| figure(letter.crashes))),
         ("Error", (!letter.error.is_empty()).then(|| Tone::Warning.text(&letter.error))),
         ("Message", Some(value(letter.message.as_deref(), letter.message_bytes))),
     ];
