@@ -40,7 +40,7 @@ pub struct EncodedState {
 enum Dialect {
     /// Keeps apart all that serde does, so that an untagged enum finds its variant.
     Explicit,
-    /// That of messages, for types that are made for JSON.
+    /// The dialect of messages, for types that are made for JSON.
     Plain,
     /// As the first, for types whose form for people loses something.
     Compact,

@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use umbel_protocol::NodeName;
 
-use crate::grants::Grants;
-use crate::offer::Offer;
 use crate::row::{Kind, SessionId};
-use crate::signature::Signature;
+use crate::terms::Offer;
 
 /// The facts about the cluster and its sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,36 +43,6 @@ pub enum Setting {
     Preferred(NodeName, bool),
     /// The floor of a recovery.
     Floor(u64),
-}
-
-impl Grants {
-    /// Returns the decisions of operators.
-    #[must_use]
-    pub fn settings(&self) -> &Settings {
-        &self.facts.settings
-    }
-
-    /// Returns whether an operator has paused the moves for balance.
-    #[must_use]
-    pub fn is_balancing_paused(&self) -> bool {
-        self.settings().is_balancing_paused
-    }
-
-    /// Returns the sessions that declare a kind with types that do not match `own`, and those types.
-    #[must_use]
-    pub fn rivals(&self, kind: &Kind, own: &Signature) -> Vec<(SessionId, Signature)> {
-        (self.facts.offers.iter())
-            .filter_map(|(id, kinds)| Some((*id, kinds.get(kind)?)))
-            .filter(|(_, theirs)| !theirs.iter().any(|it| it.signature.matches(own)))
-            .filter_map(|(id, theirs)| Some((id, theirs.last()?.signature.clone())))
-            .collect()
-    }
-
-    /// Returns the node of each session that compares its databases with those of other nodes.
-    pub fn database_checkers(&self) -> impl Iterator<Item = &NodeName> {
-        let checkers = self.facts.database_checkers.iter().filter_map(|id| self.sessions.get(id));
-        checkers.map(|session| &session.enrolment.node.name)
-    }
 }
 
 impl Settings {

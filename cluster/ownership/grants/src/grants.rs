@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use umbel_protocol::NodeId;
+use umbel_protocol::{NodeId, NodeName};
 
 use crate::command::{Changed, Command, Refusal};
-use crate::facts::{Facts, Setting};
-use crate::offer::Offer;
+use crate::facts::{Facts, Setting, Settings};
 use crate::row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId};
 use crate::session::Session;
 use crate::signature::{SHAPE_BYTES_MAX, Signature};
+use crate::terms::Offer;
 
 /// The newest format of the table, and the only one in which it runs.
 pub const FORMAT_MAX: u8 = 2;
@@ -43,6 +43,34 @@ pub struct Grants {
 pub(crate) type Applied = Result<Changed, Refusal>;
 
 impl Grants {
+    /// Returns the decisions of operators.
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.facts.settings
+    }
+
+    /// Returns whether an operator has paused the moves for balance.
+    #[must_use]
+    pub fn is_balancing_paused(&self) -> bool {
+        self.settings().is_balancing_paused
+    }
+
+    /// Returns the sessions that declare a kind with types that do not match `own`, and those types.
+    #[must_use]
+    pub fn rivals(&self, kind: &Kind, own: &Signature) -> Vec<(SessionId, Signature)> {
+        (self.facts.offers.iter())
+            .filter_map(|(id, kinds)| Some((*id, kinds.get(kind)?)))
+            .filter(|(_, theirs)| !theirs.iter().any(|it| it.signature.matches(own)))
+            .filter_map(|(id, theirs)| Some((id, theirs.last()?.signature.clone())))
+            .collect()
+    }
+
+    /// Returns the node of each session that compares its databases with those of other nodes.
+    pub fn database_checkers(&self) -> impl Iterator<Item = &NodeName> {
+        let checkers = self.facts.database_checkers.iter().filter_map(|id| self.sessions.get(id));
+        checkers.map(|session| &session.enrolment.node.name)
+    }
+
     /// Returns the index of the last command.
     #[must_use]
     pub fn index(&self) -> u64 {

@@ -41,6 +41,7 @@ mod row;
 mod session;
 mod signature;
 mod tenure;
+mod terms;
 #[cfg(test)]
 mod tests;
 
@@ -62,8 +63,9 @@ pub use tenure::{Renewal, Tenure};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::fitness::{Condition, Defect, Fitness, Verdicts};
-    pub use crate::offer::{Offer, OfferChange};
+    pub use crate::offer::OfferChange;
     pub use crate::plan::set_verdicts;
+    pub use crate::terms::Offer;
 
     pub mod migrate {
         pub use crate::migrate::{FirstSnapshot, raise, replay};

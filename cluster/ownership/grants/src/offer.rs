@@ -1,32 +1,15 @@
-//! The terms on which a session offers a kind, the changes of an offer, and their stored forms.
+//! The changes of a session's offer of a kind, and their stored form.
 //!
-//! A [withdrawal](OfferChange) is a claim of a reserved name, so it ends with its session. A
-//! [revocable](Offer::is_revocable) offer has a prefix in the name of its message, which nodes do not compare.
+//! A [withdrawal](OfferChange) is a claim of a reserved name, so it ends with its session.
 
 use std::collections::BTreeSet;
-
-use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
 use crate::grants::Grants;
 use crate::row::{Ending, Key, Kind, Name, SessionId};
-use crate::signature::Signature;
 
 /// The beginning of the name of a withdrawal, with the version of its format.
 const WITHDRAWN: &str = "$umbel/note/withdrawn/1/";
-
-/// The beginning of the message's name in the stored form of a revocable offer.
-const REVOCABLE: &str = "$umbel/revocable/";
-
-/// The terms on which a session offers a kind.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Signature", into = "Signature")]
-pub struct Offer {
-    /// The types of the kind.
-    pub signature: Signature,
-    /// True if the node's shards may move before its lease has ended, because a database fences them.
-    pub is_revocable: bool,
-}
 
 /// A command that changes an offer within its session. `docs/internals/withdrawals.md` has the argument.
 #[derive(Clone, Copy, Debug)]
@@ -36,31 +19,6 @@ pub enum OfferChange<'a> {
     Withdraw { session: SessionId, kind: &'a Kind },
     /// Ends a withdrawal.
     Resume { session: SessionId, kind: &'a Kind },
-}
-
-impl From<Offer> for Signature {
-    /// Returns the form in which commands and snapshots store an offer.
-    fn from(Offer { signature, is_revocable }: Offer) -> Self {
-        let message = if is_revocable {
-            format!("{REVOCABLE}{}", signature.message)
-        } else {
-            // The name of a user's message must not make its entities run without a lease.
-            signature.message.trim_start_matches(REVOCABLE).to_owned()
-        };
-        Self { message, ..signature }
-    }
-}
-
-impl From<Signature> for Offer {
-    /// Reads the stored form of an offer.
-    fn from(stored: Signature) -> Self {
-        match stored.message.strip_prefix(REVOCABLE).map(str::to_owned) {
-            Some(message) => {
-                Self { signature: Signature { message, ..stored }, is_revocable: true }
-            }
-            None => Self { signature: stored, is_revocable: false },
-        }
-    }
 }
 
 impl OfferChange<'_> {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::command::Command;
 use crate::grants::Grants;
-use crate::offer::Offer;
 use crate::row::{Ending, Key, Kind, Purpose, Row, SessionId};
+use crate::terms::Offer;
 
 impl Grants {
     /// Returns whether the holder of a row has declared that it needs no lease for it.

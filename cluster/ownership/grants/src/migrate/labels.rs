@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::offer::Offer;
 use crate::row::{Kind, Name, is_reserved};
 use crate::session::Session;
 use crate::signature::Signature;
+use crate::terms::Offer;
 
 /// The label of a session whose node compares its databases with those of other nodes.
 const DATABASES: &str = "$umbel/note/marks/1";

@@ -1,24 +1,7 @@
-//! The stored forms of offers and withdrawals.
+//! The stored forms of withdrawals.
 
 use super::*;
-use crate::tests::{Cluster, name, signature};
-
-#[test]
-fn the_stored_form_of_an_offer_never_changes() {
-    for (is_revocable, message) in [(false, "Pay"), (true, "$umbel/revocable/Pay")] {
-        let offer = Offer { signature: signature("u64"), is_revocable };
-        let stored = Signature { message: message.to_owned(), ..signature("u64") };
-        assert_eq!(Signature::from(offer.clone()), stored);
-        assert_eq!(Offer::from(stored), offer);
-    }
-}
-
-#[test]
-fn the_name_of_a_message_does_not_make_an_offer_revocable() {
-    let signature = Signature { message: REVOCABLE.repeat(2), ..signature("") };
-    let stored = Signature::from(Offer { signature, is_revocable: false });
-    assert!(!Offer::from(stored).is_revocable);
-}
+use crate::tests::{Cluster, name};
 
 #[test]
 fn the_stored_forms_of_a_withdrawal_and_its_end_never_change() {
