@@ -1,6 +1,6 @@
 //! The five processes of a trial, on their network.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -9,17 +9,9 @@ use crate::Result;
 use crate::event::{Host, Order, Time, now};
 use crate::history::History;
 use crate::network::{Network, output};
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, Version};
 
 const COMMAND_WITHIN: Duration = Duration::from_secs(20);
-
-/// A build of this program and of the command `umbel`.
-#[derive(Clone)]
-pub(crate) struct Programs {
-    pub(crate) directory: PathBuf,
-    /// The version that its nodes announce.
-    pub(crate) version: &'static str,
-}
 
 pub(crate) struct Cluster {
     pub(crate) nodes: Nodes<History>,
@@ -37,9 +29,9 @@ impl Cluster {
     }
 
     /// Starts the node of a host, which advertises `ip`.
-    pub(crate) fn start(&mut self, host: Host, ip: &str, programs: &Programs) -> Result<()> {
-        let mut command = self.network.command(host, programs.directory.join("umbel-hosts"));
-        command.args(["node", ip, programs.version, &self.pause.as_millis().to_string()]);
+    pub(crate) fn start(&mut self, host: Host, ip: &str, version: Version) -> Result<()> {
+        let mut command = self.network.command(host, std::env::current_exe()?);
+        command.args(["node", ip, version, &self.pause.as_millis().to_string()]);
         self.nodes.start(host, &mut command).map(drop)
     }
 
@@ -60,8 +52,8 @@ impl Cluster {
     }
 
     /// Runs `umbel` on a host, and prints and returns its output.
-    pub(crate) async fn look(&self, host: Host, tools: &Programs, words: &str) -> Result<String> {
-        let mut command = self.network.command(host, tools.directory.join("umbel"));
+    pub(crate) async fn look(&self, host: Host, umbel: &Path, words: &str) -> Result<String> {
+        let mut command = self.network.command(host, umbel);
         self.nodes.enter(host, &mut command).args(words.split(' '));
         let text = timeout(COMMAND_WITHIN, output(&mut command)).await??;
         println!("  {host}$ umbel {words}");

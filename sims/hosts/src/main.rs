@@ -26,7 +26,6 @@ use std::time::Duration;
 use clap::{Parser, Subcommand, ValueEnum};
 use umbel::actors::Signal;
 
-use crate::cluster::Programs;
 use crate::event::{Host, now};
 use crate::network::Network;
 use crate::table::{Row, TIMELINE_MAX, print_timeline, run_each};
@@ -43,7 +42,7 @@ type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 #[command(name = "umbel-hosts", args_conflicts_with_subcommands = true)]
 #[command(disable_help_subcommand = true)]
 struct Arguments {
-    /// The trials to run. Without any, all run, but `upgrade` only with --old
+    /// The trials to run. Without any, all run
     trials: Vec<Trial>,
     /// How long a lasting fault lasts
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(8..=3600))]
@@ -54,9 +53,6 @@ struct Arguments {
     /// The duration of each cut in `blip`
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..=60_000))]
     cut_ms: u64,
-    /// The folder that `sims/hosts/build-old` has printed
-    #[arg(long, value_name = "FOLDER", required_if_eq("trials", "upgrade"))]
-    old: Option<PathBuf>,
     /// Print the whole timeline of every trial, and not only the start of a failed one's
     #[arg(long)]
     timeline: bool,
@@ -101,8 +97,7 @@ async fn until_interrupted(trials: impl Future<Output = Result<ExitCode>>) -> Re
 async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
     Network::check().await?;
     let settings = Settings {
-        new: programs(own_folder()?, "2.0.0")?,
-        old: arguments.old.clone().map(|old| programs(old, "1.0.0")).transpose()?,
+        umbel: umbel_command()?,
         fault: Duration::from_secs(arguments.seconds),
         cuts: arguments.cuts.into(),
         cut: Duration::from_millis(arguments.cut_ms),
@@ -110,22 +105,17 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
     let mut trials = arguments.trials.clone();
     if trials.is_empty() {
         trials.extend(Trial::value_variants());
-        trials.retain(|trial| *trial != Trial::Upgrade || settings.old.is_some());
     }
     run_each(trials, COLUMNS, async |trial| run(trial, &settings, arguments).await).await
 }
 
-fn own_folder() -> Result<PathBuf> {
-    Ok(std::env::current_exe()?.parent().ok_or("the program has no folder")?.to_owned())
-}
-
-fn programs(directory: PathBuf, version: &'static str) -> Result<Programs> {
-    for file in ["umbel", "umbel-hosts"].map(|name| directory.join(name)) {
-        if !file.is_file() {
-            return Err(format!("{} is missing: build it first", file.display()).into());
-        }
+/// Returns the path of the command `umbel` beside this program.
+fn umbel_command() -> Result<PathBuf> {
+    let file = std::env::current_exe()?.with_file_name("umbel");
+    if !file.is_file() {
+        return Err(format!("{} is missing: build it first", file.display()).into());
     }
-    Ok(Programs { directory, version })
+    Ok(file)
 }
 
 async fn run(trial: Trial, settings: &Settings, arguments: &Arguments) -> Result<Row<8>> {

@@ -16,7 +16,6 @@ mod overload;
 mod recipients;
 mod trial;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -26,17 +25,17 @@ pub(crate) use self::bank::{BankArguments, run as run_bank};
 use self::fleet::{Fleet, Load};
 use self::ledger::Balance;
 use self::trial::Trial;
+use crate::Result;
 use crate::event::now;
 use crate::table::{Row, TIMELINE_MAX, print_timeline, run_each};
-use crate::{Result, own_folder, programs};
 
 /// Restarts, adds and removes nodes under load, and counts what is lost
 ///
-/// It needs Linux and the command `umbel` beside this program, but no root.
+/// It needs Linux, but no root.
 /// Status: 0 nothing was lost, 1 something was, 2 the trials cannot run, 130 ended by a signal.
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The trials to run. Without any, all but `mail` and `rollback` run, and `upgrade` only with --old
+    /// The trials to run. Without any, all but `mail` run
     trials: Vec<Trial>,
     /// How often `restarts` restarts every node
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
@@ -53,11 +52,8 @@ pub(crate) struct Arguments {
     /// The time that is added to each sync of a disk
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(..=10_000))]
     sync_ms: u64,
-    /// The folder that `sims/hosts/build-old` has printed
-    #[arg(long, value_name = "FOLDER", required_if_eq_any([("trials", "upgrade"), ("trials", "mail"), ("trials", "rollback")]))]
-    old: Option<PathBuf>,
-    /// An empty database, for the durable actors of one trial: `faults`, `mail` or `rollback`
-    #[arg(long, value_name = "URL", required_if_eq_any([("trials", "mail"), ("trials", "rollback")]))]
+    /// An empty database, for the durable actors of one trial: `faults` or `mail`
+    #[arg(long, value_name = "URL", required_if_eq("trials", "mail"))]
     postgres: Option<String>,
     /// Let that database take the place of the voters
     #[arg(long, requires = "postgres")]
@@ -82,16 +78,13 @@ const COLUMNS: [&str; 9] = [
 pub(crate) async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
     let mut trials = arguments.trials.clone();
     if trials.is_empty() {
-        trials.extend(Trial::value_variants().iter().filter(|trial| !trial.has_mail()));
-        trials.retain(|trial| *trial != Trial::Upgrade || arguments.old.is_some());
+        trials.extend(Trial::value_variants().iter().filter(|trial| **trial != Trial::Mail));
     }
     run_each(trials, COLUMNS, async |trial| run(trial, arguments).await).await
 }
 
 async fn run(trial: Trial, arguments: &Arguments) -> Result<Row<9>> {
-    let new = programs(own_folder()?, "new")?;
-    let old = arguments.old.clone().map(|old| programs(old, "old")).transpose()?;
-    let is_durable = trial == Trial::Faults || trial.has_mail();
+    let is_durable = matches!(trial, Trial::Faults | Trial::Mail);
     let load = Load {
         callers: arguments.callers,
         sync_ms: arguments.sync_ms,
@@ -99,24 +92,20 @@ async fn run(trial: Trial, arguments: &Arguments) -> Result<Row<9>> {
         transfers: !matches!(trial, Trial::Upgrade | Trial::Faults),
         postgres: arguments.postgres.clone().filter(|_| is_durable),
         shared_log: arguments.shared_log && is_durable,
-        mail: trial.has_mail(),
+        mail: trial == Trial::Mail,
         processor: (trial == Trial::Overload).then(first_processor).transpose()?,
     };
     let mut fleet = Fleet::create(load)?;
     let began = now();
-    let carried_out = match (trial, &old) {
-        (Trial::Restarts, _) => {
-            trial::restarts(&mut fleet, &new, (arguments.nodes, arguments.rounds)).await
+    let carried_out = match trial {
+        Trial::Restarts => trial::restarts(&mut fleet, arguments.nodes, arguments.rounds).await,
+        Trial::Scaling => trial::scaling(&mut fleet).await,
+        Trial::Overload => {
+            trial::overload(&mut fleet, Duration::from_secs(arguments.seconds.into())).await
         }
-        (Trial::Scaling, _) => trial::scaling(&mut fleet, &new).await,
-        (Trial::Overload, _) => {
-            trial::overload(&mut fleet, &new, Duration::from_secs(arguments.seconds.into())).await
-        }
-        (Trial::Faults, _) => trial::faults(&mut fleet, old.as_ref().unwrap_or(&new), &new).await,
-        (Trial::Upgrade, Some(old)) => trial::upgrade(&mut fleet, old, &new).await,
-        (Trial::Mail, Some(old)) => trial::mail(&mut fleet, old, &new).await,
-        (Trial::Rollback, Some(old)) => trial::rollback(&mut fleet, old, &new).await,
-        (_, None) => return Err("this trial needs --old".into()),
+        Trial::Faults => trial::faults(&mut fleet).await,
+        Trial::Upgrade => trial::upgrade(&mut fleet).await,
+        Trial::Mail => trial::mail(&mut fleet).await,
     };
     let mut ledger = fleet.end().await;
     let mut balance = ledger.balance();

@@ -1,4 +1,4 @@
-//! The program on each host. It uses only released API, so that it also builds with an old Umbel.
+//! The program on each host.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -16,6 +16,12 @@ use umbel_harness::{Folder, Process};
 use crate::Result;
 use crate::event::{Host, Time, now};
 
+/// The version that the nodes' program announces. All versions are one build.
+pub(crate) type Version = &'static str;
+
+/// The version with which an upgrade begins, and that of all other nodes.
+pub(crate) const OLD: Version = "1.0.0";
+pub(crate) const NEW: Version = "2.0.0";
 /// The name of the voter's directory in a node's home.
 pub(crate) const DISK: &str = "disk";
 /// The pause between two checks of a condition.

@@ -1,14 +1,16 @@
 //! The trials: each has one fault, and states the harm that the fault may do.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
 use tokio::time::sleep;
 
 use crate::Result;
-use crate::cluster::{Cluster, Programs};
+use crate::cluster::Cluster;
 use crate::event::{Host, Order, Time, now};
 use crate::network::Ports;
+use crate::nodes::{NEW, OLD, Version};
 use crate::verdict::Leeway;
 
 const START_WITHIN: Duration = Duration::from_secs(90);
@@ -57,14 +59,14 @@ pub(crate) enum Trial {
     IdleLane,
     /// The same for a bulk lane
     BulkLane,
-    /// The nodes of `--old` are replaced one at a time under load, and put back
+    /// One node after the other gets a new version of its program, under load
     Upgrade,
 }
 
 /// The settings that all trials of a run share.
 pub(crate) struct Settings {
-    pub(crate) new: Programs,
-    pub(crate) old: Option<Programs>,
+    /// The command `umbel`.
+    pub(crate) umbel: PathBuf,
     /// The duration of a lasting fault.
     pub(crate) fault: Duration,
     pub(crate) cuts: usize,
@@ -90,10 +92,10 @@ impl<'a> Run<'a> {
 
     /// Starts the nodes, applies the fault, and waits until everything works again.
     pub(crate) async fn carry_out(&mut self, trial: Trial) -> Result<()> {
-        let Settings { new, old, fault, .. } = self.settings;
-        let mut first = new;
+        let Settings { fault, .. } = self.settings;
+        let mut first = NEW;
         if trial == Trial::Upgrade {
-            first = old.as_ref().ok_or("this trial needs --old")?;
+            first = OLD;
             self.cluster.pause = BUSY_PAUSE;
         }
         let leader = self.start(first).await?;
@@ -149,7 +151,7 @@ impl<'a> Run<'a> {
                 self.look(leader, &b.to_string()).await?;
                 self.cluster.network.readdress(b, OTHER_IP).await?;
                 self.cluster.network.heal().await?;
-                self.cluster.start(b, OTHER_IP, new)?;
+                self.cluster.start(b, OTHER_IP, NEW)?;
                 self.recover(now()).await
             }
             Trial::Readdress => {
@@ -165,7 +167,7 @@ impl<'a> Run<'a> {
                 sleep(*fault).await;
                 self.look(b, &Host::SEEDS[0].to_string()).await?;
                 for seed in Host::SEEDS {
-                    self.cluster.start(seed, &seed.ip(), new)?;
+                    self.cluster.start(seed, &seed.ip(), NEW)?;
                 }
                 self.recover(now()).await
             }
@@ -181,17 +183,14 @@ impl<'a> Run<'a> {
                 self.forget_while_busy((a, b), lane).await
             }
             Trial::IdleLane => self.forget_while_idle((a, b)).await,
-            Trial::Upgrade => {
-                self.replace_all(first, new).await?;
-                self.replace_all(new, first).await
-            }
+            Trial::Upgrade => self.upgrade().await,
         }
     }
 
     /// Starts all nodes, and returns the leader of the voters once everything works.
-    async fn start(&mut self, programs: &Programs) -> Result<Host> {
+    async fn start(&mut self, version: Version) -> Result<Host> {
         for host in Host::ALL {
-            self.cluster.start(host, &host.ip(), programs)?;
+            self.cluster.start(host, &host.ip(), version)?;
         }
         self.cluster.all_work(now(), START_WITHIN).await?;
         let leader = self.cluster.nodes.until(START_WITHIN, async |nodes| {
@@ -216,8 +215,8 @@ impl<'a> Run<'a> {
     }
 
     async fn look(&self, host: Host, subject: &str) -> Result<()> {
-        self.cluster.look(host, &self.settings.new, "status").await?;
-        self.cluster.look(host, &self.settings.new, &format!("why {subject}")).await.map(drop)
+        self.cluster.look(host, &self.settings.umbel, "status").await?;
+        self.cluster.look(host, &self.settings.umbel, &format!("why {subject}")).await.map(drop)
     }
 
     async fn drop_for_a_time(&mut self, matches: &[String], (a, b): (Host, Host)) -> Result<()> {
@@ -314,24 +313,22 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Replaces one node after the other. Halfway, the tools of both builds read nodes of both.
-    async fn replace_all(&mut self, from: &Programs, to: &Programs) -> Result<()> {
+    /// Replaces one node after the other. Halfway, `umbel` must show both versions on a node of each.
+    async fn upgrade(&mut self) -> Result<()> {
         for host in Host::ALL {
             self.cluster.leave(host).await?;
-            self.cluster.start(host, &host.ip(), to)?;
+            self.cluster.start(host, &host.ip(), NEW)?;
             self.recover(now()).await?;
-            println!("  {host} runs version {}", to.version);
+            println!("  {host} runs version {NEW}");
             if host != Host::ALL[1] {
                 continue;
             }
-            for (tools, node) in [(from, host), (to, Host::ALL[4])] {
-                println!("  the tools of version {} on a node of the other:", tools.version);
+            for node in [host, Host::ALL[4]] {
                 for view in ["status", "links", "owned"] {
-                    self.cluster.look(node, tools, view).await?;
+                    self.cluster.look(node, &self.settings.umbel, view).await?;
                 }
-                let members = self.cluster.look(node, tools, "members").await?;
-                let count = |it: &Programs| members.matches(it.version).count();
-                if count(to) < 2 || count(from) < 3 {
+                let members = self.cluster.look(node, &self.settings.umbel, "members").await?;
+                if members.matches(NEW).count() < 2 || members.matches(OLD).count() < 3 {
                     return Err("`umbel members` does not show the versions of all nodes".into());
                 }
             }

@@ -17,7 +17,7 @@ fn without_its_programs_the_command_names_them_and_their_packages() {
 }
 
 #[test]
-fn an_upgrade_without_an_old_build_is_refused() {
-    let text = refusal(Command::new(env!("CARGO_BIN_EXE_umbel-hosts")).arg("upgrade"));
-    assert!(text.contains("--old"), "{text}");
+fn the_trial_of_mail_without_a_database_is_refused() {
+    let text = refusal(Command::new(env!("CARGO_BIN_EXE_umbel-hosts")).args(["moves", "mail"]));
+    assert!(text.contains("--postgres"), "{text}");
 }

@@ -1,4 +1,4 @@
-//! The program of each node. It uses only released API, so that it also builds with an old Umbel.
+//! The program of each node.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -35,6 +35,8 @@ pub(crate) struct BankArguments {
     #[command(flatten)]
     identity: Identity,
     listen: String,
+    /// The version of the program.
+    release: String,
     #[arg(long)]
     seed: Vec<String>,
     #[arg(long)]
@@ -49,9 +51,9 @@ pub(crate) struct BankArguments {
     /// Run durable actors, in this database. Without voters, it has the shared log too.
     #[arg(long)]
     postgres: Option<String>,
-    /// Let the durable actors be the recipients of mail, and give this name to the build.
+    /// Let the durable actors be the recipients of mail.
     #[arg(long)]
-    mail: Option<String>,
+    mail: bool,
 }
 
 #[derive(Message, Serialize, Deserialize)]
@@ -75,12 +77,12 @@ impl Actor for Teller {
 
 /// Runs a node until it is ordered to leave, or until its standard input ends.
 pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
-    let BankArguments { identity, callers, transfers, .. } = arguments;
+    let BankArguments { identity, release, callers, transfers, .. } = arguments;
     let process = identity.process;
     let (obey, mut orders) = mpsc::unbounded_channel();
     attach(move |order: Order| _ = obey.send(order))?;
-    let mut node = identity.node()?;
-    if arguments.mail.is_some() {
+    let mut node = identity.node()?.version(release.clone());
+    if arguments.mail {
         node = node.system(
             System::builder(identity.host().to_string().as_str()).traces(SpanTraces).start(),
         );
@@ -100,7 +102,7 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
     let ownership = builder.start().await?;
     let teller = ownership.singleton("teller", move || Teller { process }).await?;
     // The trials of mail judge losses, and not the time of an answer.
-    let within = arguments.mail.is_some().then_some(CALL_WITHIN);
+    let within = arguments.mail.then_some(CALL_WITHIN);
     let accounts = Accounts::offer(&ownership, process, within).await?;
 
     // Each request holds this lock for reading, so the writer waits until all have their answers.
@@ -109,9 +111,10 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
     let mut recipients = None;
     if let Some(store) = store {
         let durables = Durables::start(&ownership, store).await?;
-        match arguments.mail {
-            Some(build) => recipients = Some(Recipients::start(&durables, build).await?),
-            None => _callers = durables::start(node.system(), &durables, &open).await?,
+        if arguments.mail {
+            recipients = Some(Recipients::start(&durables, release).await?);
+        } else {
+            _callers = durables::start(node.system(), &durables, &open).await?;
         }
     }
     for caller in 0..callers {
@@ -141,7 +144,7 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
         }
     }
     let mut left = node.leave(LEAVE_WITHIN).await;
-    // All other fields count harm, and they differ between releases.
+    // All other fields count harm.
     left.stopped = 0;
     if left != Default::default() {
         report(&Event::LeftWith(format!("{left:?}")));
@@ -192,12 +195,7 @@ async fn watch_view(ownership: Ownership, accounts: Accounts) {
         for holder in accounts.entities.holders().into_iter().flatten() {
             *shards.entry(holder.node.name.to_string()).or_default() += 1;
         }
-        let view = View {
-            leader: ownership.leader(),
-            voters: ownership.voters(),
-            format: ownership.format(),
-            shards,
-        };
+        let view = View { leader: ownership.leader(), voters: ownership.voters(), shards };
         if known.as_ref() != Some(&view) {
             report(&Event::Sees(known.insert(view).clone()));
         }

@@ -25,8 +25,6 @@ pub(super) struct Receipt {
 pub(super) struct View {
     pub(super) leader: Option<String>,
     pub(super) voters: Vec<String>,
-    /// The format of the ownership table.
-    pub(super) format: u8,
     /// The number of shards that each node holds.
     pub(super) shards: BTreeMap<String, u16>,
 }

@@ -13,9 +13,8 @@ use super::event::{Order, View};
 use super::ledger::{Ledger, Progress};
 use super::recipients::{Action, Status};
 use crate::Result;
-use crate::cluster::Programs;
 use crate::event::{Host, now};
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, Version};
 
 const HOSTS_MAX: u8 = 10;
 /// The time for each step of a trial. It has room for a busy machine.
@@ -48,7 +47,7 @@ pub(super) struct Fleet {
 
 struct Member {
     number: u32,
-    version: &'static str,
+    version: Version,
 }
 
 impl Fleet {
@@ -60,17 +59,17 @@ impl Fleet {
     }
 
     /// Starts the first voters.
-    pub(super) async fn form(&mut self, voters: &[Host], programs: &Programs) -> Result<()> {
+    pub(super) async fn form(&mut self, voters: &[Host], version: Version) -> Result<()> {
         if !self.load.shared_log {
             self.first_voters = voters.to_vec();
         }
-        self.start(voters, programs).await
+        self.start(voters, version).await
     }
 
     /// Starts nodes, and waits until each of them has a lease and is under load.
-    pub(super) async fn start(&mut self, hosts: &[Host], programs: &Programs) -> Result<()> {
+    pub(super) async fn start(&mut self, hosts: &[Host], version: Version) -> Result<()> {
         for &host in hosts {
-            self.spawn(host, programs)?;
+            self.spawn(host, version)?;
             let address = self.until_node(host, "listen", |it| it.address.clone()).await?;
             self.addresses.insert(host, address);
         }
@@ -172,10 +171,6 @@ impl Fleet {
         Ok(outcome.map_err(|why| format!("on {host}, {why}"))?)
     }
 
-    pub(super) async fn until_raised(&mut self) -> Result<()> {
-        self.until_all("the table's format is not raised", |view| view.format > 1).await.map(drop)
-    }
-
     /// Waits until all nodes hold even shares, and returns their common view.
     pub(super) async fn settle(&mut self) -> Result<View> {
         let hosts: Vec<_> = self.hosts().iter().map(Host::to_string).collect();
@@ -216,13 +211,13 @@ impl Fleet {
         self.members.keys().copied().collect()
     }
 
-    /// Returns the name of the build that a running node has.
-    pub(super) fn version(&self, host: Host) -> &'static str {
+    /// Returns the version of a running node.
+    pub(super) fn version(&self, host: Host) -> Version {
         self.members[&host].version
     }
 
-    fn spawn(&mut self, host: Host, programs: &Programs) -> Result<()> {
-        let program = programs.directory.join("umbel-hosts");
+    fn spawn(&mut self, host: Host, version: Version) -> Result<()> {
+        let program = std::env::current_exe()?;
         let mut command = Command::new(&program);
         if let Some(processor) = self.load.processor {
             command = Command::new("taskset");
@@ -230,16 +225,17 @@ impl Fleet {
         }
         command.arg("bank");
         command.arg(self.addresses.get(&host).cloned().unwrap_or_else(|| first_address(host)));
+        command.arg(version);
         command.args(self.members.keys().map(|peer| format!("--seed={}", self.addresses[peer])));
         command.args(self.first_voters.iter().map(|voter| format!("--voter={voter}")));
         let Load { callers, sync_ms, transfers, .. } = self.load;
         command.args([format!("--callers={callers}"), format!("--sync-ms={sync_ms}")]);
         command.args(transfers.then_some("--transfers"));
         command.args(self.load.postgres.iter().map(|url| format!("--postgres={url}")));
-        command.args(self.load.mail.then(|| format!("--mail={}", programs.version)));
+        command.args(self.load.mail.then_some("--mail"));
         let number = self.nodes.start(host, &mut command)?;
-        self.members.insert(host, Member { number, version: programs.version });
-        self.note(host, &format!("is started with the {} build", programs.version));
+        self.members.insert(host, Member { number, version });
+        self.note(host, &format!("is started with version {version}"));
         Ok(())
     }
 

@@ -1,6 +1,6 @@
-//! The mail that one build stores and the other one runs or purges, and its checks.
+//! The mail that one version stores and the other one runs or purges, and its checks.
 //!
-//! Each recipient gets a message that runs at once, then one that the writer's build postpones, and then more that
+//! Each recipient gets a message that runs at once, then one that the writer's version postpones, and then more that
 //! must wait behind it. Only the trial ends that wait, so the speed of the machine does not matter.
 
 use std::collections::BTreeMap;
@@ -12,6 +12,7 @@ use super::fleet::{Fleet, STEP_WITHIN};
 use super::recipients::{Action, Note, Postponement, Status};
 use crate::Result;
 use crate::event::{Host, now};
+use crate::nodes::Version;
 
 /// The number of recipients in each group. Each node holds some of them.
 const KEYS: usize = 16;
@@ -23,8 +24,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// The mail of one rolling replacement.
 pub(super) struct Mail {
-    /// The build that has stored and postponed it.
-    writer: &'static str,
+    /// The version that has stored and postponed it.
+    writer: Version,
     /// The messages to each recipient, in order.
     sent: BTreeMap<String, Vec<Note>>,
     groups: BTreeMap<String, Group>,
@@ -38,14 +39,14 @@ enum Group {
     Released,
     /// The postponed message stays as its writer has stored it, and is cancelled after the last restart.
     Cancelled,
-    /// The recipient is purged halfway, through a node of another build than its holder's.
+    /// The recipient is purged halfway, through a node of another version than its holder's.
     Purged,
     /// The recipient is purged while shards move.
     Moved,
 }
 
 impl Mail {
-    /// Stores mail through nodes that all have one build, and waits until they have postponed it.
+    /// Stores mail through nodes that all have one version, and waits until they have postponed it.
     pub(super) async fn write(fleet: &mut Fleet) -> Result<Self> {
         let hosts = fleet.hosts();
         let writer = fleet.version(hosts[0]);
@@ -60,7 +61,7 @@ impl Mail {
         }
         mail.until(fleet, "the mail does not wait", |key, it| mail.waits(key, it)).await?;
         let count = mail.sent.len();
-        println!("  the {writer} build has postponed {count} messages, and more wait behind each");
+        println!("  version {writer} has postponed {count} messages, and more wait behind each");
         Ok(mail)
     }
 
@@ -72,7 +73,7 @@ impl Mail {
     }
 
     /// Sends more mail through each node of a mixed cluster. Then purges recipients, each through a node of another
-    /// build than its holder's.
+    /// version than its holder's.
     pub(super) async fn cross(&mut self, fleet: &mut Fleet) -> Result<()> {
         for host in fleet.hosts() {
             self.send(fleet, host).await?;
@@ -80,17 +81,17 @@ impl Mail {
         let before = self.still_waiting(fleet, &[Group::Moved]).await?;
         let callers: BTreeMap<_, _> =
             fleet.hosts().into_iter().map(|it| (fleet.version(it), it)).collect();
-        for (build, host) in callers {
+        for (version, host) in callers {
             let keys: Vec<_> =
-                self.keys(Group::Purged).filter(|key| before[*key].holder != build).collect();
+                self.keys(Group::Purged).filter(|key| before[*key].holder != version).collect();
             fleet.act(host, keys.iter().map(|&key| (key.clone(), Action::Purge)).collect()).await?;
             let after = self.inspect(fleet).await?;
-            let count = keys.iter().filter(|key| after[**key].holder != build).count();
+            let count = keys.iter().filter(|key| after[**key].holder != version).count();
             if count == 0 {
-                return Err(format!("no purge of the {build} build has reached the other").into());
+                return Err(format!("no purge of version {version} has reached the other").into());
             }
             println!(
-                "  the {build} build has purged {count} actors with waiting mail on the other"
+                "  version {version} has purged {count} actors with waiting mail on the other"
             );
         }
         Ok(())
@@ -114,7 +115,7 @@ impl Mail {
             count += status.deliveries.len();
         }
         println!(
-            "  {count} messages to actors of the {} build have run once, in order and in their traces",
+            "  {count} messages to actors of version {} have run once, in order and in their traces",
             self.writer
         );
         Ok(())
@@ -134,8 +135,8 @@ impl Mail {
             Err("has run a message outside its trace")
         } else if ran.iter().any(|it| it.attempt != 1) {
             Err("has used an attempt")
-        } else if ran[POSTPONED..].iter().any(|it| it.build == self.writer) {
-            Err("has not kept its mail for the other build")
+        } else if ran[POSTPONED..].iter().any(|it| it.version == self.writer) {
+            Err("has not kept its mail for the other version")
         } else {
             Ok(())
         }

@@ -36,9 +36,9 @@ pub(super) struct Note {
 /// The reason why a message waits. None ends by itself during a trial.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Postponement {
-    /// Each build postpones it again and again, until [`Action::Release`].
+    /// Each version postpones it again and again, until [`Action::Release`].
     UntilRelease,
-    /// This build postpones it by a day. The other one would run it, so an early turn shows.
+    /// This version postpones it by a day. The other one would run it, so an early turn shows.
     ForADayBy(String),
 }
 
@@ -48,7 +48,7 @@ pub(super) struct Delivery {
     pub(super) note: Note,
     /// The trace that its turn has continued.
     pub(super) trace: Option<(String, String)>,
-    pub(super) build: String,
+    pub(super) version: String,
     pub(super) attempt: u32,
 }
 
@@ -73,7 +73,7 @@ pub(super) struct Status {
     pub(super) waiting: usize,
     /// The ids of those that have got a later time without a failed attempt.
     pub(super) postponed: Vec<i64>,
-    /// The build of the holder, and the id of its process.
+    /// The version of the holder, and the id of its process.
     pub(super) holder: String,
     pub(super) process: u32,
     pub(super) deliveries: Vec<Delivery>,
@@ -85,8 +85,8 @@ impl Status {
     }
 }
 
-/// The name of this node's build.
-struct Build(String);
+/// The version of this node's program.
+struct OwnVersion(String);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Recipient {
@@ -97,18 +97,18 @@ struct Recipient {
 #[umbel::actor(durable)]
 impl Recipient {
     pub fn deliver(&mut self, note: Note, turn: &mut Turn<Self>) -> Result<(), Failure> {
-        let build = turn.resource::<Build>()?.0.clone();
+        let version = turn.resource::<OwnVersion>()?.0.clone();
         match &note.postponed {
             Some(Postponement::UntilRelease) if !self.is_released => {
                 return Err(Failure::retry_after(AGAIN_AFTER));
             }
-            Some(Postponement::ForADayBy(writer)) if *writer == build => {
+            Some(Postponement::ForADayBy(writer)) if *writer == version => {
                 return Err(Failure::retry_after(DAY));
             }
             _ => {}
         }
         let trace = SpanTraces.current().map(|it| (it.to_string(), it.state().to_owned()));
-        self.deliveries.push(Delivery { note, trace, build, attempt: turn.attempt() });
+        self.deliveries.push(Delivery { note, trace, version, attempt: turn.attempt() });
         Ok(())
     }
 
@@ -121,7 +121,7 @@ impl Recipient {
     }
 
     pub fn read(&self, turn: &mut Turn<Self>) -> Result<(String, u32, Vec<Delivery>), Failure> {
-        Ok((turn.resource::<Build>()?.0.clone(), std::process::id(), self.deliveries.clone()))
+        Ok((turn.resource::<OwnVersion>()?.0.clone(), std::process::id(), self.deliveries.clone()))
     }
 }
 
@@ -130,8 +130,8 @@ impl Recipient {
 pub(super) struct Recipients(Actors<Recipient>);
 
 impl Recipients {
-    pub(super) async fn start(durables: &Durables, build: String) -> Result<Self> {
-        let options = Options::new().in_order().resource(Build(build));
+    pub(super) async fn start(durables: &Durables, version: String) -> Result<Self> {
+        let options = Options::new().in_order().resource(OwnVersion(version));
         Ok(Self(durables.run_with::<Recipient>(options).await?.within(CALL_WITHIN)))
     }
 

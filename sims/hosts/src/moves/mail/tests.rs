@@ -11,7 +11,7 @@ fn delivered() -> (Mail, Status) {
         groups: [("kept".to_owned(), Group::Released), ("purged".to_owned(), Group::Purged)].into(),
         last_trace: 0,
     };
-    let run = |note| Delivery { note, trace: trace.clone(), build: "new".into(), attempt: 1 };
+    let run = |note| Delivery { note, trace: trace.clone(), version: "new".into(), attempt: 1 };
     (mail, Status { has_state: true, deliveries: notes.map(run).collect(), ..Status::default() })
 }
 
@@ -23,7 +23,7 @@ fn mail_that_is_lost_doubled_reordered_untraced_retried_or_early_fails_the_trial
         |ran| ran.swap(POSTPONED, POSTPONED + 1),
         |ran| ran[POSTPONED].trace = None,
         |ran| ran[POSTPONED].attempt = 2,
-        |ran| ran[POSTPONED + 1].build = "old".into(),
+        |ran| ran[POSTPONED + 1].version = "old".into(),
     ];
     for fault in faults {
         let (mail, mut status) = delivered();
