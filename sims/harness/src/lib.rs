@@ -4,8 +4,6 @@
 //!
 //! A trial creates a `Folder`, issues certificates, and starts a `Process` for each node. A node reads orders from its
 //! standard input, and writes events to its standard output, each as one line of JSON. Its standard error is its log.
-//!
-//! **Invariant:** this crate uses only API of the last release, so that the trial of an upgrade builds against it.
 
 #![doc(hidden)]
 

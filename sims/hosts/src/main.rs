@@ -3,8 +3,8 @@
 //! `trial` has the faults, `network` and `cluster` carry them out, and `node` is the program on each
 //! host. `history` collects what the nodes report, and `verdict` judges it.
 //!
-//! `moves` has the trials of restarts and scaling, which need no namespaces. Both kinds use `nodes`,
-//! `reporting` and `table`.
+//! `moves` has the trials of restarts and scaling, which need no namespaces. Neither does `stop`, the trial
+//! of the upgrade from release 0.1.2, whose program is `post`. The other modules serve several kinds of trial.
 
 mod cluster;
 mod event;
@@ -13,8 +13,11 @@ mod moves;
 mod network;
 mod node;
 mod nodes;
+mod post;
 mod reporting;
+mod stop;
 mod table;
+mod traces;
 mod trial;
 mod verdict;
 
@@ -63,10 +66,13 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     Moves(moves::Arguments),
+    Stop(stop::Arguments),
     #[command(hide = true)]
     Node(node::NodeArguments),
     #[command(hide = true)]
     Bank(moves::BankArguments),
+    #[command(hide = true)]
+    Post,
 }
 
 // A build of the whole workspace has tokio's `test-util`, with which a `current_thread` runtime gets no control thread.
@@ -76,6 +82,8 @@ async fn main() -> ExitCode {
     let ended = match arguments.command.take() {
         Some(Command::Node(node)) => node::run(node).await.map(|()| ExitCode::SUCCESS),
         Some(Command::Bank(bank)) => moves::run_bank(bank).await.map(|()| ExitCode::SUCCESS),
+        Some(Command::Post) => post::run().await.map(|()| ExitCode::SUCCESS),
+        Some(Command::Stop(stop)) => until_interrupted(stop::run(&stop)).await,
         Some(Command::Moves(moves)) => until_interrupted(moves::run_all(&moves)).await,
         None => until_interrupted(run_all(&arguments)).await,
     };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,11 +76,17 @@ impl<R: Reports> Nodes<R> {
 
     /// Starts a node with the arguments of its [`Identity`](crate::reporting::Identity). Returns the number of its process.
     pub(crate) fn start(&mut self, host: Host, command: &mut Command) -> Result<u32> {
+        command.args([format!("--host={}", host.0), format!("--process={}", self.started + 1)]);
+        command.arg("--home").arg(self.home(host));
+        self.enter(host, command);
+        self.spawn(host, command)
+    }
+
+    /// Starts a node by a complete command. Returns the number of its process.
+    pub(crate) fn spawn(&mut self, host: Host, command: &mut Command) -> Result<u32> {
         self.started += 1;
         let number = self.started;
-        command.args([format!("--host={}", host.0), format!("--process={number}")]);
-        command.arg("--home").arg(self.home(host));
-        let (process, mut events, mut log) = Process::start(self.enter(host, command))?;
+        let (process, mut events, mut log) = Process::start(command)?;
         self.processes.insert(host, process);
         let reports = self.reports.clone();
         self.readers.spawn(async move {
@@ -116,10 +123,18 @@ impl<R: Reports> Nodes<R> {
 
     /// Waits for the end of a node that was ordered to leave.
     pub(crate) async fn left(&mut self, host: Host, limit: Duration) -> Result<()> {
+        match self.ended(host, limit).await? {
+            status if status.success() => Ok(()),
+            status => Err(format!("{host} did not leave in order: {status}").into()),
+        }
+    }
+
+    /// Waits for the end of a node, and kills it after `limit`.
+    pub(crate) async fn ended(&mut self, host: Host, limit: Duration) -> Result<ExitStatus> {
         let mut process = self.processes.remove(&host).ok_or(NO_PROCESS)?;
         match timeout(limit, process.wait()).await {
-            Ok(Ok(status)) if status.success() => Ok(()),
-            ended => Err(format!("{host} did not leave in order: {ended:?}").into()),
+            Ok(status) => Ok(status?),
+            Err(_) => Err(format!("{host} still runs after {limit:?}").into()),
         }
     }
 
@@ -153,7 +168,19 @@ impl<R: Reports> Nodes<R> {
         std::mem::take(&mut self.reports.lock())
     }
 
-    fn home(&self, host: Host) -> PathBuf {
-        self.folder.path().join(host.to_string())
+    /// Returns the directory that has all homes.
+    pub(crate) fn folder(&self) -> &Path {
+        self.folder.path()
     }
+
+    pub(crate) fn home(&self, host: Host) -> PathBuf {
+        self.folder().join(host.to_string())
+    }
+}
+
+/// Returns a free port on a loopback address that belongs to this run. So no other program takes the port of a node
+/// that restarts, and no node connects to another program.
+pub(crate) fn private_address(host: Host) -> String {
+    let [_, _, high, low] = std::process::id().to_be_bytes();
+    format!("127.{}.{low}.{}:0", high.max(1), host.0)
 }

@@ -21,3 +21,15 @@ fn the_trial_of_mail_without_a_database_is_refused() {
     let text = refusal(Command::new(env!("CARGO_BIN_EXE_umbel-hosts")).args(["moves", "mail"]));
     assert!(text.contains("--postgres"), "{text}");
 }
+
+#[test]
+fn a_stop_without_the_old_build_or_its_database_is_refused() {
+    for (line, lack) in [
+        ("stop sqlite", "--old"),
+        ("stop voters --old missing", "--postgres"),
+        ("stop sqlite --old missing", "missing: "),
+    ] {
+        let text = refusal(Command::new(env!("CARGO_BIN_EXE_umbel-hosts")).args(line.split(' ')));
+        assert!(text.contains(lack), "{text}");
+    }
+}

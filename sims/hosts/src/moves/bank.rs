@@ -17,12 +17,13 @@ use umbel::{Actor, ActorResult, Address, Context, Message, Reply, System};
 use super::accounts::{ACCOUNTS, Accounts, attempt};
 use super::disk::SlowDisk;
 use super::event::{Event, Order, Receipt, View};
-use super::recipients::{CALL_WITHIN, Recipients, SpanTraces};
+use super::recipients::{CALL_WITHIN, Recipients};
 use super::{durables, overload};
 use crate::Result;
 use crate::event::Time;
 use crate::nodes::POLL;
 use crate::reporting::{Identity, attach, report, watch_lag};
+use crate::traces::SpanTraces;
 
 pub(super) const LEAVE_WITHIN: Duration = Duration::from_secs(30);
 /// The pause between two requests of one caller.

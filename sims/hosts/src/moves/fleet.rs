@@ -14,7 +14,7 @@ use super::ledger::{Ledger, Progress};
 use super::recipients::{Action, Status};
 use crate::Result;
 use crate::event::{Host, now};
-use crate::nodes::{Nodes, Version};
+use crate::nodes::{Nodes, Version, private_address};
 
 const HOSTS_MAX: u8 = 10;
 /// The time for each step of a trial. It has room for a busy machine.
@@ -224,7 +224,7 @@ impl Fleet {
             command.args(["--cpu-list", &processor.to_string()]).arg(program);
         }
         command.arg("bank");
-        command.arg(self.addresses.get(&host).cloned().unwrap_or_else(|| first_address(host)));
+        command.arg(self.addresses.get(&host).cloned().unwrap_or_else(|| private_address(host)));
         command.arg(version);
         command.args(self.members.keys().map(|peer| format!("--seed={}", self.addresses[peer])));
         command.args(self.first_voters.iter().map(|voter| format!("--voter={voter}")));
@@ -284,11 +284,4 @@ impl Fleet {
         });
         found.await
     }
-}
-
-/// Returns a loopback address that belongs to this run. So no other program takes the port of a node
-/// that restarts, and no node connects to another program.
-fn first_address(host: Host) -> String {
-    let [_, _, high, low] = std::process::id().to_be_bytes();
-    format!("127.{}.{low}.{}:0", high.max(1), host.0)
 }

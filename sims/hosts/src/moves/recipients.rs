@@ -7,9 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tracing_subscriber::registry::{LookupSpan, Registry};
-use umbel::actors::tracing::{Instrument, Span, info_span};
-use umbel::actors::{TraceContext, Traces};
+use umbel::actors::tracing::Instrument;
 use umbel::durable::{Actors, DurableError, Durables, Failure, Options, Turn, Which};
 
 use super::event::Event;
@@ -17,6 +15,7 @@ use crate::Result;
 use crate::event::now;
 use crate::nodes::POLL;
 use crate::reporting::report;
+use crate::traces::{Trace, current_trace, span_in};
 
 /// The postponement that outlasts a trial, and the one that is repeated.
 const DAY: Duration = Duration::from_secs(86_400);
@@ -28,8 +27,8 @@ pub(super) const CALL_WITHIN: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Note {
     pub(super) number: usize,
-    /// The `traceparent` and the `tracestate` under which it is sent.
-    pub(super) trace: Option<(String, String)>,
+    /// The trace in which it is sent.
+    pub(super) trace: Option<Trace>,
     pub(super) postponed: Option<Postponement>,
 }
 
@@ -47,7 +46,7 @@ pub(super) enum Postponement {
 pub(super) struct Delivery {
     pub(super) note: Note,
     /// The trace that its turn has continued.
-    pub(super) trace: Option<(String, String)>,
+    pub(super) trace: Option<Trace>,
     pub(super) version: String,
     pub(super) attempt: u32,
 }
@@ -107,7 +106,7 @@ impl Recipient {
             }
             _ => {}
         }
-        let trace = SpanTraces.current().map(|it| (it.to_string(), it.state().to_owned()));
+        let trace = current_trace();
         self.deliveries.push(Delivery { note, trace, version, attempt: turn.attempt() });
         Ok(())
     }
@@ -214,11 +213,11 @@ impl Recipients {
         let recipient = self.0.get(key);
         match action {
             Action::Tell(note) => {
-                let (span, id) = (span_of(&note)?, note.number.to_string());
+                let (span, id) = (span_in(note.trace.as_ref())?, note.number.to_string());
                 async { recipient.deliver(note).once(id).tell().await }.instrument(span).await?;
             }
             Action::Forward(note) => {
-                let (span, id) = (span_of(&note)?, note.number.to_string());
+                let (span, id) = (span_in(note.trace.as_ref())?, note.number.to_string());
                 async { recipient.forward(note).once(id).await }.instrument(span).await?;
             }
             Action::Release => recipient.release().once("release").await?,
@@ -244,31 +243,5 @@ impl Recipients {
             process,
             deliveries,
         })
-    }
-}
-
-fn span_of(note: &Note) -> Result<Span, Failure> {
-    let span = info_span!("send");
-    if let Some((parent, state)) = &note.trace {
-        SpanTraces.go_on(&span, &parent.parse::<TraceContext>()?.with_state(state)?);
-    }
-    Ok(span)
-}
-
-/// A tracer that keeps each context unchanged in its span.
-pub(super) struct SpanTraces;
-
-impl Traces for SpanTraces {
-    fn current(&self) -> Option<TraceContext> {
-        Span::current().with_subscriber(|(id, dispatch)| {
-            let span = dispatch.downcast_ref::<Registry>()?.span(id)?;
-            span.scope().find_map(|it| it.extensions().get().cloned())
-        })?
-    }
-
-    fn go_on(&self, span: &Span, with: &TraceContext) {
-        span.with_subscriber(|(id, dispatch)| {
-            dispatch.downcast_ref::<Registry>()?.span(id)?.extensions_mut().replace(with.clone())
-        });
     }
 }
