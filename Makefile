@@ -43,7 +43,7 @@ chaos:
 
 # Without TRIALS, all run.
 moves:
-	$(CARGO) build --release -p umbel-hosts -p umbel-cli
+	$(CARGO) build --release -p umbel-hosts
 	$(TARGET)/release/umbel-hosts moves $(TRIALS)
 
 # These two need root, iproute2 and nftables.
@@ -51,9 +51,8 @@ hosts:
 	$(CARGO) build -p umbel-hosts -p umbel-cli
 	$(TARGET)/debug/umbel-hosts $(TRIALS)
 
-# Starts from the last release, or from the commit OLD.
 upgrade:
-	.ci/long upgrade
+	.ci/long upgrade stop
 
 RESTATE_VERSION = 1.8.1
 RESTATE_FOLDER = $(TARGET)/bench/restate
