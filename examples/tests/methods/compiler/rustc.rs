@@ -50,6 +50,7 @@ impl Rustc {
         let mut command =
             rustc.command(concat!(env!("CARGO_MANIFEST_DIR"), "/../actors/umbel/src/lib.rs"));
         let dependencies = rustc.dependencies[0].dependencies(&[
+            "metrics",
             "tokio",
             "umbel_actors",
             "umbel_derive",
