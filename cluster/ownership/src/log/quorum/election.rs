@@ -19,6 +19,7 @@ use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use umbel_actors::System;
 
+use super::HEARTBEAT;
 use super::format::{Ballot, Position};
 use super::group::{Group, Metrics, Raft, Vote};
 use super::leadership::with_metrics;
@@ -164,8 +165,10 @@ fn blocks_election(metrics: &Metrics, peers: &Peers) -> bool {
     let (members, within) = (&metrics.membership_config, peers.election_timeout());
     // openraft counts from the sending of a request, so distant voters can look silent to it.
     let is_stale = metrics.last_quorum_acked.is_some_and(|it| it.into_inner().elapsed() > within);
-    let answers =
-        |id: u64| id == metrics.id || peers.since_answer(id).is_some_and(|it| it <= within);
+    // The request that follows an answer may leave one heartbeat later.
+    let answers = |id: u64| {
+        id == metrics.id || peers.since_answer(id).is_some_and(|it| it <= HEARTBEAT + within)
+    };
     let has_majority = |voters: &BTreeSet<u64>| {
         2 * voters.iter().filter(|id| answers(**id)).count() > voters.len()
     };
