@@ -84,7 +84,7 @@ impl View for Owned {
                 is_database_suspected: false,
                 title: format!("{me} cannot vote: its disk does not work."),
                 cause: "A write to its ownership journal failed.",
-                evidence: format!("{me} tries to open the journal each second, without success."),
+                evidence: format!("{me} tries to write the journal each second, without success."),
                 consequence: "If no majority of the voters is left, all owned actors stop.",
                 next: "Free space on that disk, or replace it. The node's log has the error.",
             });

@@ -41,7 +41,8 @@ impl Voter {
         storage: Arc<dyn Storage>,
         forms_after: Option<Listening>,
     ) -> Result<Self, StartError> {
-        Ok(Self { quorum: open(shared, &storage).await?, storage, forms_after, _directory: None })
+        let quorum = announce(shared, start_quorum(shared, &storage).await?);
+        Ok(Self { quorum, storage, forms_after, _directory: None })
     }
 
     /// Starts a voter whose disk ends with it.
@@ -83,7 +84,7 @@ impl Voter {
             }
             self.quorum = loop {
                 sleep(RESTART_INTERVAL).await;
-                match open(shared, &self.storage).await {
+                match reopen(shared, &self.storage).await {
                     Ok(quorum) => break quorum,
                     Err(why) => tracing::debug!(target: "umbel", %why, "the voter did not start"),
                 }
@@ -223,10 +224,23 @@ impl Voter {
     }
 }
 
-async fn open(
+/// Starts a voter again, if its disk works. A full disk can be opened, so the voter would otherwise count until its next entry.
+async fn reopen(
     shared: &Shared,
     storage: &Arc<dyn Storage>,
 ) -> Result<Arc<Quorum<Replicated>>, StartError> {
+    let quorum = start_quorum(shared, storage).await?;
+    if let Err(why) = quorum.probe_disk().await {
+        quorum.stop().await;
+        return Err(StartError::storage(why));
+    }
+    Ok(announce(shared, quorum))
+}
+
+async fn start_quorum(
+    shared: &Shared,
+    storage: &Arc<dyn Storage>,
+) -> Result<Quorum<Replicated>, StartError> {
     let Shared { node, links, .. } = shared;
     let is_short = node.system().buggify("ownership.voter.short-log");
     let (log_bytes_max, entries_kept) = if is_short { (1 << 10, 2) } else { (8 << 20, 1000) };
@@ -240,13 +254,18 @@ async fn open(
         entries_kept,
     };
     let quorum = Quorum::start(node.system(), options, Replicated::default(), links.clone());
-    let quorum = Arc::new(quorum.await.map_err(|why| match why {
+    quorum.await.map_err(|why| match why {
         // The journal's own text advises a backup, with which a voter would forget its promises.
         quorum::StartError::Journal(JournalError::Damaged { at_bytes, .. }) => {
             StartError::Damaged { at_bytes }
         }
         why => StartError::storage(why),
-    })?);
+    })
+}
+
+/// Lets a voter receive packets, and tells the other nodes that its disk works.
+fn announce(shared: &Shared, quorum: Quorum<Replicated>) -> Arc<Quorum<Replicated>> {
+    let (links, quorum) = (&shared.links, Arc::new(quorum));
     links.receivers.write().voter = Arc::downgrade(&quorum);
     shared.probe_voter();
     let (disk, has_log) = (Some(quorum.id()), !quorum.voters().is_empty());
@@ -256,7 +275,7 @@ async fn open(
         (status.disk, status.has_log) = (disk, has_log);
         status.group = status.group.or(group);
     });
-    Ok(quorum)
+    quorum
 }
 
 /// Returns the first voters if this node is the first of them, all are present, and no node knows a

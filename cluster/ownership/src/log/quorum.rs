@@ -264,6 +264,11 @@ impl<T: Table> Quorum<T> {
         self.log.disk()
     }
 
+    /// Checks that this voter can write its file. If it cannot, stop it.
+    pub(crate) async fn probe_disk(&self) -> std::io::Result<()> {
+        Ok(self.log.probe().await?)
+    }
+
     /// Passes this voter's copy of the table to `look`. It may lack the newest commands: call
     /// [`confirm`](Self::confirm) first, on the leader, to see all of them.
     ///

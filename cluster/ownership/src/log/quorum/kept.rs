@@ -24,7 +24,7 @@ const OWNER: u8 = 0;
 /// A record of the file.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Record {
-    /// The first record of each file. A later one raises the version of the file.
+    /// The first record of each file. A later one raises the version of the file, or tries the disk.
     Owner(Owner),
     /// The newest vote.
     Vote(Ballot),

@@ -146,6 +146,11 @@ impl Log {
         Ok(())
     }
 
+    /// Writes a record that changes nothing, to learn whether the disk works.
+    pub(super) async fn probe(&self) -> Result<(), WriteError> {
+        self.write(vec![Record::Owner(self.0.owner.clone())]).await
+    }
+
     /// Writes records. When this method returns, they are durable.
     async fn write(&self, records: Vec<Record>) -> Result<(), WriteError> {
         let mut place = self.0.journal.lock().await;
