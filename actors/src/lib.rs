@@ -64,6 +64,7 @@
 extern crate self as umbel_actors;
 
 mod address;
+pub mod shapes;
 mod error;
 mod lifecycle;
 pub mod live;

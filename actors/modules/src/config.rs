@@ -226,7 +226,7 @@ pub struct AdminConfig {
     pub listen: String,
     /// The token that clients must send in the header `Authorization: Bearer <token>`. `Debug`
     /// hides it. A [reload](crate::Runtime::reload) applies a changed token.
-    pub token: umbel_secret::Secret,
+    pub token: umbel_config::secret::Secret,
 }
 
 /// The default address of the admin API.
@@ -324,7 +324,7 @@ impl HttpConfig {
 
     /// Adds an admin API at [`ADMIN_ADDRESS`], which clients use with this token.
     #[must_use]
-    pub fn admin(self, token: impl Into<umbel_secret::Secret>) -> Self {
+    pub fn admin(self, token: impl Into<umbel_config::secret::Secret>) -> Self {
         self.admin_at(ADMIN_ADDRESS, token)
     }
 
@@ -333,7 +333,7 @@ impl HttpConfig {
     pub fn admin_at(
         mut self,
         listen: impl Into<String>,
-        token: impl Into<umbel_secret::Secret>,
+        token: impl Into<umbel_config::secret::Secret>,
     ) -> Self {
         self.admin = Some(AdminConfig { listen: listen.into(), token: token.into() });
         self

@@ -59,7 +59,7 @@ pub struct SectionError {
 
 impl SectionError {
     fn new(module: &str, why: &serde_path_to_error::Error<serde_json::Error>) -> Self {
-        let text = umbel_secret::without_value(&why.inner().to_string());
+        let text = umbel_config::secret::without_value(&why.inner().to_string());
         let path = why.path().to_string();
         // The path `.` stands for the whole section.
         let why = if path == "." { text } else { format!("{path}: {text}") };

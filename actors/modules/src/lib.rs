@@ -180,7 +180,7 @@ pub use options::{Dependents, RuntimeOptions};
 pub use order::OrderError;
 pub use registration::Registration;
 pub use runtime::Runtime;
-pub use umbel_secret::Secret;
+pub use umbel_config::secret::Secret;
 pub use umbel_services::{ConfigError, ConfigFormat, Failure, Payload};
 pub use view::{
     Change, Ended, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState, ModuleView,

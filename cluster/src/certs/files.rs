@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use umbel_secret::{Pem, PemError};
+use umbel_config::secret::{Pem, PemError};
 
 use super::CertsError;
 use crate::tls::provider;

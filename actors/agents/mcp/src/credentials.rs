@@ -1,6 +1,6 @@
 //! The credentials with which a client gets its tokens.
 
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 
 /// OAuth's client credentials, for [`McpServer::client_credentials`](crate::McpServer::client_credentials).
 ///

@@ -31,7 +31,7 @@ pub use mcp::Mcp;
 pub use pins::Pins;
 pub use server::McpServer;
 pub use signatures::Signatures;
-pub use umbel_secret::Secret;
+pub use umbel_config::secret::Secret;
 
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use umbel_secret::{Secret, if_name, without_value};
+use umbel_config::secret::{Secret, if_name, without_value};
 
 use crate::token::{Token, by_client_credentials};
 use crate::{ClientCredentials, McpError, Signatures};

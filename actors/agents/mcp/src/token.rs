@@ -22,7 +22,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 use umbel_agents::BoxFuture;
 use umbel_derive::DebugAsDisplay;
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 
 use crate::ClientCredentials;
 

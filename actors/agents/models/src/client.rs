@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use umbel_agents::__private::is_single_attempt;
 use umbel_agents::{About, Answer, BoxFuture, Model, ModelError, ModelRequest, TextSink};
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 
 use crate::concession::{Concession, Concessions};
 use crate::conversation::Conversation;

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use umbel_agents::__private::Declared;
 use umbel_agents::ModelError;
 use umbel_derive::DebugAsDisplay;
-use umbel_secret::{Secret, if_name};
+use umbel_config::secret::{Secret, if_name};
 use umbel_supervision::__private::causes;
 use umbel_supervision::Backoff;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use umbel_agents::{BoxFuture, ModelError};
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 
 const RENEWAL_MAX: Duration = Duration::from_secs(30);
 

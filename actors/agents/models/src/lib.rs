@@ -22,7 +22,7 @@ pub use client::{Client, Protocol};
 pub use endpoint::EndpointError;
 #[cfg(feature = "server")]
 pub use server::{Fault, ModelServer};
-pub use umbel_secret::Secret;
+pub use umbel_config::secret::Secret;
 
 /// The parts that `umbel-providers` needs for its protocols.
 #[doc(hidden)]

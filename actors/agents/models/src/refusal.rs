@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::header::HeaderMap;
 use serde_json::Value;
 use umbel_agents::ModelError;
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 
 const EXCERPT_CHARS: usize = 500;
 

@@ -14,7 +14,7 @@ use thiserror::Error;
 use tonic::Code;
 use umbel_agents::{BoxFuture, StoreError};
 use umbel_derive::DebugAsDisplay;
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 use url::Url;
 
 /// The fields of a point's payload. Their `1` is the version of their meaning.

@@ -11,7 +11,7 @@ use reqwest::{Client, RequestBuilder, StatusCode, Url, redirect};
 use serde::{Deserialize, Serialize};
 use umbel_actors::supervision::__private::causes;
 use umbel_http::{Bearer, Problem};
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 
 use crate::{Anchor, Checkpoint, TrailError, Witness};
 

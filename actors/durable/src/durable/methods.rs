@@ -3,8 +3,8 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use umbel_actors::methods::Deduplicates;
-use umbel_shapes::shape::Type;
-use umbel_shapes::trace;
+use umbel_actors::shapes::shape::Type;
+use umbel_actors::shapes::trace;
 
 use super::answer::{Answerer, Json};
 use super::turn::Turn;

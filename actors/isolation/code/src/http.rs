@@ -21,7 +21,7 @@ use umbel_confine::__private::is_private;
 use umbel_derive::DebugAsDisplay;
 use umbel_http::__private::CancelAtHangUp;
 use umbel_http::{Bearer, BearerError, HttpOptions, HttpServer, Metrics, Routes, StartError};
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 
 use crate::code::QUEUE_WAIT;
 use crate::format::{self, Validation, Wishes};

@@ -59,5 +59,5 @@ pub use options::{CODE_BYTES_MAX, CodeOptions, Limits};
 pub use run::{Done, Ended, Output, Run, Streams};
 pub use service::{RunCode, ValidateCode};
 pub use umbel_confine::{HostOptions, Isolation, IsolationLayers, StartError as IsolationError};
-pub use umbel_secret::Secret;
+pub use umbel_config::secret::Secret;
 pub use worker::enter;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use umbel_confine::HostOptions;
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 
 use crate::{Language, RunError};
 

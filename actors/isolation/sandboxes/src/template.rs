@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use umbel_confine::Quota;
-use umbel_secret::without_value;
+use umbel_config::secret::without_value;
 
 pub use self::library::Templates;
 pub(crate) use self::library::built_in;

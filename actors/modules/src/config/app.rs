@@ -35,7 +35,7 @@ pub enum Mode {
 #[serde(default, deny_unknown_fields, expecting = "a table")]
 #[non_exhaustive]
 pub struct ClusterSection {
-    pub secret: Option<umbel_secret::Secret>,
+    pub secret: Option<umbel_config::secret::Secret>,
     pub certificates: Option<PathBuf>,
     pub node: Option<String>,
     pub listen: Option<String>,

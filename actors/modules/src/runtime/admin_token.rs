@@ -7,7 +7,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use parking_lot::Mutex;
 use umbel_http::{Bearer, BearerError};
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 use umbel_services::tower::{Layer, ServiceExt};
 
 use crate::config::RuntimeConfig;

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::{env, fs};
 
 use umbel_actors::methods::Remote;
-use umbel_shapes::{shape, trace};
+use umbel_actors::shapes::{shape, trace};
 
 use self::record::Record;
 use self::review::Review;

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use umbel_actors::__private::rendezvous::place;
 use umbel_durable::Durable;
-use umbel_shapes::shape::Type;
-use umbel_shapes::trace;
+use umbel_actors::shapes::shape::Type;
+use umbel_actors::shapes::trace;
 
 use super::defaults;
 use super::reading::Role;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use umbel_shapes::shape::{Shape, Type, word};
+use umbel_actors::shapes::shape::{Shape, Type, word};
 
 /// A unique index, as far as the quoted texts of its definition show it.
 pub(super) struct Index {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ptr;
 
-use umbel_shapes::shape::{Member, NULL, OPAQUE, Shape, Type};
+use umbel_actors::shapes::shape::{Member, NULL, OPAQUE, Shape, Type};
 
 /// Maximum number of characters of a type in a description.
 const SHOWN_MAX: usize = 80;

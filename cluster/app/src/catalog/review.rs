@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use umbel_shapes::shape::{Shape, Type};
+use umbel_actors::shapes::shape::{Shape, Type};
 
 use super::defaults;
 use super::entry::{Entry, Name};

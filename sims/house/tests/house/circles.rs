@@ -12,7 +12,7 @@ const FOLDERS: &[&str] = &[
     "actors/agents",
     "actors/durable",
     "actors/modules",
-    "actors/support/config",
+    "actors/config",
     "cluster/bridges/agents",
     "cluster/bridges/durable",
 ];

@@ -8,7 +8,7 @@ use reqwest::{Client, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use umbel_actors::supervision::__private::causes;
-use umbel_secret::Secret;
+use umbel_config::secret::Secret;
 use umbel_services::Executed;
 
 use super::{Answer, Backend, wrapper};

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
-use umbel_shapes::trace;
+use umbel_actors::shapes::trace;
 
 thread_local! {
     /// The number of values that a `Checked` has got.

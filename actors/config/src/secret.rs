@@ -1,0 +1,29 @@
+//! Secrets in configurations. They can be read, but are never printed or repeated in an error.
+//!
+//! ```
+//! use serde::Deserialize;
+//! use umbel_config::secret::Secret;
+//!
+//! #[derive(Debug, Deserialize)]
+//! struct Account { user: String, password: Secret }
+//!
+//! let account: Account = serde_json::from_str(r#"{ "user": "ada", "password": "open sesame" }"#)?;
+//! assert_eq!(format!("{account:?}"), r#"Account { user: "ada", password: *** }"#);
+//! assert_eq!(account.password.expose(), "open sesame");
+//! # Ok::<(), serde_json::Error>(())
+//! ```
+//!
+//! [`Pem`] reads the files of keys and certificates, under the same rule.
+//!
+//! This is a separate crate with few dependencies, because the crates for HTTP, for databases and
+//! for clusters all need secrets and have nothing else in common.
+
+mod pem;
+mod hidden;
+mod text;
+mod value;
+
+pub use pem::{Pem, PemError};
+pub use hidden::{SECRET, Secret};
+pub use text::decode_text;
+pub use value::{if_name, without_value};
