@@ -8,8 +8,8 @@ use tokio::io::AsyncWriteExt;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::task;
 use umbel_actors::{Address, TellError};
-use umbel_observe::__private::Mismatch;
-use umbel_protocol::{Hello, Lane, Refusal};
+use crate::observe::__private::Mismatch;
+use crate::protocol::{Hello, Lane, Refusal};
 
 use crate::context::NodeContext;
 use crate::coordinator::{Coordinate, Verdict, is_usual};
@@ -213,7 +213,7 @@ async fn answer(mut stream: Box<dyn ByteStream>, why: Answer) {
 mod tests {
     use umbel_actors::System;
     use umbel_actors::testing::TestProbe;
-    use umbel_protocol::{CodecId, Held, Incarnation, LinkId, NodeId, VersionRange};
+    use crate::protocol::{CodecId, Held, Incarnation, LinkId, NodeId, VersionRange};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName
 use rustls::server::VerifierBuilderError;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
-use umbel_protocol::Identity;
+use crate::protocol::Identity;
 
 use crate::tls::{PeerVerifier, provider};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use umbel_protocol::{PeersConfig, PeersConfigError, ReplicaLimits};
+use crate::protocol::{PeersConfig, PeersConfigError, ReplicaLimits};
 
 use crate::builder::StartError;
 use crate::lane::{FRAME_BYTES_MAX, LaneBounds};

@@ -15,9 +15,9 @@ use umbel_actors::__private::owned::Locator;
 use umbel_actors::codec::CODEC_ID;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
 use umbel_actors::{DeadLetter, System, Traces};
-use umbel_observe::__private::Lateness;
-use umbel_observe::Observer;
-use umbel_protocol::{
+use crate::observe::__private::Lateness;
+use crate::observe::Observer;
+use crate::protocol::{
     CodecId, Control, Endpoint, Identity, Incarnation, MemberEvent, MemberState, NodeId, NodeName,
     Profile, Registry, RegistryEvent, RegistryInput, RegistryOutput, ReplicaError, ReplicaLimits,
     ReplicaOutput, Terms, Topic, VersionRange,

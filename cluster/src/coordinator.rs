@@ -23,8 +23,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, Reply, Timer};
-use umbel_observe::__private::Peering;
-use umbel_protocol::{
+use crate::observe::__private::Peering;
+use crate::protocol::{
     Control, Endpoint, Hello, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers, PeersInput,
     PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
 };

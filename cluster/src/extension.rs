@@ -6,7 +6,7 @@ use std::sync::Arc;
 use thiserror::Error;
 use tokio::runtime::Handle;
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::{NodeId, NodeName, Text, TextError};
+use crate::protocol::{NodeId, NodeName, Text, TextError};
 
 use crate::context::NodeContext;
 

@@ -21,7 +21,7 @@ use umbel_actors::wire::{
     ActorPath, Charge, Deliver, Encode, Imported, Pending, Unanswered, Wire, WireError,
 };
 use umbel_actors::{DeadLetter, Exit, Reply, TraceContext, Watch};
-use umbel_protocol::{
+use crate::protocol::{
     CodecId, Control, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Peers, PeersConfig,
     PeersInput, Registry, RegistryInput, ReplicaLimits, Terms,
 };
@@ -172,7 +172,7 @@ pub fn certificate(bytes: &[u8]) {
     let _ = CertificateView::of(&CertificateDer::from(bytes));
     if let Ok(text) = std::str::from_utf8(bytes) {
         let _ = Identity::from_uri(text);
-        let _ = umbel_protocol::Endpoint::new(text);
+        let _ = crate::protocol::Endpoint::new(text);
     }
     let key = PrivatePkcs8KeyDer::from(bytes.to_vec());
     let _ = crate::tls::provider().key_provider.load_private_key(key.into());

@@ -13,7 +13,7 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 use umbel_actors::codec::{self, DecodeError, Limits};
-use umbel_protocol::{
+use crate::protocol::{
     Endpoint, Held, Hello, Lane, LinkId, NodeId, NodeName, Reason, Refusal, Terms, Welcome,
 };
 

@@ -58,7 +58,7 @@
 //! The modules [`certs`], [`registry`], [`topics`] and [`transport`] group the names by subject. They
 //! also have the less common types of their subjects.
 //!
-//! The decisions of a node are made in [`umbel_protocol`], which has no clock and no sockets. This
+//! The decisions of a node are made in [`crate::protocol`], which has no clock and no sockets. This
 //! crate carries them out.
 //!
 //! # Guarantees
@@ -78,6 +78,10 @@
 //! - For presence, a node sends only its own members of a room. A peer keeps them only as long as that link lasts.
 
 mod acceptor;
+#[cfg(feature = "hosting")]
+pub mod hosting;
+pub mod observe;
+pub mod protocol;
 mod builder;
 pub mod certs;
 mod config;
@@ -93,7 +97,7 @@ mod greeting;
 mod lane;
 mod members;
 mod node;
-mod observe;
+mod observation;
 mod owner;
 mod peer;
 mod peer_labels;
@@ -127,9 +131,9 @@ pub use topics::{
     ClusterForwarding, ClusterSubscription, ClusterTopic, Gap, GapWatch, PublishError, Published,
     TopicError,
 };
-pub use umbel_observe::schema::Severity;
-pub use umbel_observe::{Observe, Observer, Permission};
-pub use umbel_protocol::{
+pub use crate::observe::schema::Severity;
+pub use crate::observe::{Observe, Observer, Permission};
+pub use crate::protocol::{
     ClusterName, Health, HealthConfig, HealthConfigError, Identity, IdentityError, Incarnation,
     LinkId, Load, Member, MemberEvent, MemberState, MemberView, NodeId, NodeName, PeerState,
     PeerView, PeersConfig, PeersConfigError, PeersView, Profile, ProfileError, Query, Reason,
@@ -148,7 +152,7 @@ pub use transport::{
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use umbel_observe::__private::Lateness;
+    pub use crate::observe::__private::Lateness;
 
     pub use crate::builder::addresses::ways_to_meet;
     pub use crate::certs::secret::{SecretError, SecretRoots};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use parking_lot::Mutex;
 use umbel_actors::{Overflow, Subscription, Topic};
-use umbel_protocol::{MemberEvent, MemberState, NodeId, NodeName};
+use crate::protocol::{MemberEvent, MemberState, NodeId, NodeName};
 
 use crate::context::NodeContext;
 use crate::node::Node;

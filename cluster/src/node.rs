@@ -17,7 +17,7 @@ use umbel_actors::__private::task;
 use umbel_actors::{
     Address, AskError, RactorActor, ShutdownReport, SpawnError, SpawnOptions, System,
 };
-use umbel_protocol::{InterestView, NodeId, PeersView, RegistryView};
+use crate::protocol::{InterestView, NodeId, PeersView, RegistryView};
 
 use crate::builder::NodeBuilder;
 use crate::certs::{CertsError, Credentials};
@@ -195,7 +195,7 @@ impl Node {
     /// Returns all registry entries that this node currently knows.
     #[must_use]
     pub fn registry_view(&self) -> RegistryView {
-        self.inner.context.with_registry(umbel_protocol::Registry::view)
+        self.inner.context.with_registry(crate::protocol::Registry::view)
     }
 
     /// Returns all topics with subscribers that this node currently knows.

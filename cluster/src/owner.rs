@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use umbel_actors::__private::owned::{Locator, Stamp};
 use umbel_actors::ShutdownReport;
 use umbel_actors::wire::{ActorPath, Imported};
-use umbel_protocol::{ClusterName, NodeId, Profile};
+use crate::protocol::{ClusterName, NodeId, Profile};
 
 use crate::node::Node;
 

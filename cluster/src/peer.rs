@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use umbel_actors::wire::{ActorPath, Encode, Route, RouteError, Wire};
 use umbel_actors::{Exit, System, Watch};
-use umbel_protocol::{LinkId, NodeId};
+use crate::protocol::{LinkId, NodeId};
 
 use crate::lane::{ControlSender, DataLane, OpenAsks, Target, Unsent};
 use crate::topics::Stalls;

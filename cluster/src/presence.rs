@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use umbel_actors::__private::presence::{Hub, Packet};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::live::Presence;
-use umbel_protocol::{NodeId, Reason};
+use crate::protocol::{NodeId, Reason};
 
 use crate::extension::ExtensionName;
 use crate::lane::{ControlMessage, ControlSender};

@@ -17,7 +17,7 @@ use std::time::Duration;
 use thiserror::Error;
 use umbel_actors::{Address, Message, RemoteMessage};
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::{NodeName, ReplicaError, TextError};
+use crate::protocol::{NodeName, ReplicaError, TextError};
 
 use self::health::Registration;
 use crate::context::NodeContext;
@@ -33,7 +33,7 @@ pub use self::health::{CustomCheck, HealthCheck};
 pub use self::instance::Instance;
 pub(crate) use self::lost::LostEntries;
 pub use self::pick::{ByKey, Candidate, LeastLoaded, LocalFirst, Pick, Random, RoundRobin};
-pub use umbel_protocol::{
+pub use crate::protocol::{
     Bounded, Detail, Entry, EntryError, EntryName, Health, HealthConfig, HealthConfigError, Load,
     Query, RegisteredView, RegistryView, SchemaName, Tag,
 };

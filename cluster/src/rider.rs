@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use umbel_actors::System;
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::{Identity, LinkId, NodeId};
+use crate::protocol::{Identity, LinkId, NodeId};
 
 use crate::transport::ByteStream;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use umbel_actors::__private::task;
 use umbel_actors::{Address, Backoff, System};
-use umbel_protocol::Endpoint;
+use crate::protocol::Endpoint;
 
 use crate::coordinator::Coordinate;
 use crate::task::spawn_owned;

@@ -25,8 +25,8 @@ use umbel_actors::codec::EncodeError;
 use umbel_actors::wire::{self, RouteError};
 use umbel_actors::{Address, Delivered, Message, Overflow, RemoteMessage, SUBSCRIPTION_CAPACITY};
 use umbel_derive::DebugAsDisplay;
-pub use umbel_protocol::{InterestView, Topic as TopicName, TopicView};
-use umbel_protocol::{ReplicaError, TextError};
+pub use crate::protocol::{InterestView, Topic as TopicName, TopicView};
+use crate::protocol::{ReplicaError, TextError};
 
 #[cfg(test)]
 pub(crate) use self::announcer::Subscribed;

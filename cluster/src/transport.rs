@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
-use umbel_protocol::Identity;
+use crate::protocol::Identity;
 
 use crate::certs::{CertsError, Credentials};
 use crate::simulation::Simulation;
@@ -29,7 +29,7 @@ pub use proof::Proof;
 pub(crate) use renewable::{Renewable, Renewal};
 pub(crate) use sensor::{Sensor, Step};
 pub use tcp::TcpTransport;
-pub use umbel_protocol::{Endpoint, EndpointError};
+pub use crate::protocol::{Endpoint, EndpointError};
 
 /// The network layer of a node: dials other nodes, accepts connections, and authenticates peers.
 ///

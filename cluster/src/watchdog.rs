@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::task;
 use umbel_actors::Address;
-use umbel_observe::__private::Lateness;
+use crate::observe::__private::Lateness;
 
 use self::blocking::Blocking;
 use self::lag::{INTERVAL, Lag, Sample};

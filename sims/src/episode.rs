@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use umbel_protocol::{MemberState, PeersConfig};
+use umbel_cluster::protocol::{MemberState, PeersConfig};
 
 use crate::fault::Fault;
 use crate::network_fault::NetworkFault;

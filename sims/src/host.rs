@@ -14,7 +14,7 @@ use umbel_actors::storage::Storage;
 use umbel_actors::{Buggify, Clock, ShutdownReport, System};
 use umbel_cluster::__private::Simulation;
 use umbel_cluster::{Node, NodeBuilder, NodeConfig};
-use umbel_protocol::{Identity, NodeName};
+use umbel_cluster::protocol::{Identity, NodeName};
 
 pub use self::trials::TrialHost;
 use crate::disk::SimStorage;

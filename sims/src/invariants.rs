@@ -197,7 +197,7 @@ impl fmt::Debug for Check {
 pub(crate) mod tests {
     use std::collections::BTreeMap;
 
-    use umbel_protocol::{
+    use umbel_cluster::protocol::{
         Entry, Incarnation, InterestView, NodeId, PeersConfig, RegisteredView, RegistryView,
     };
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use umbel_protocol::NodeId;
+use umbel_cluster::protocol::NodeId;
 
 use crate::invariants::{Check, Findings, Invariant, Invariants, Limits};
 use crate::outcome::Violation;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel_protocol::{MemberState, NodeId};
+use umbel_cluster::protocol::{MemberState, NodeId};
 
 /// An event in the history of a node. Real processes report those of Umbel as plain data.
 #[derive(Clone, Debug, Serialize, Deserialize)]

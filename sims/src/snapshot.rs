@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use umbel_durable::Durable;
-use umbel_protocol::NodeId;
+use umbel_cluster::protocol::NodeId;
 
 use crate::plan::Plan;
 use crate::shared::Shared;

@@ -77,7 +77,7 @@ pub use umbel_agents as agents;
 pub use umbel_database as database;
 #[cfg(feature = "hosting")]
 #[doc(inline)]
-pub use umbel_hosting as hosting;
+pub use umbel_cluster::hosting as hosting;
 #[cfg(feature = "http")]
 #[doc(inline)]
 pub use umbel_http as http;

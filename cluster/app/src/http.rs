@@ -119,7 +119,7 @@ pub(crate) fn with_server(runtime: RuntimeBuilder, app: &App) -> RuntimeBuilder 
     #[cfg(feature = "ownership")]
     {
         let node = app.node().clone();
-        let check = move || umbel_hosting::__private::check_node(&node).map_err(str::to_owned);
+        let check = move || umbel_cluster::hosting::__private::check_node(&node).map_err(str::to_owned);
         runtime = runtime.ready_when("node", check);
     }
     #[cfg(feature = "telemetry")]

@@ -15,7 +15,7 @@ use umbel_cluster::{
     Authority, ClusterName, Identity, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeName,
     Observe,
 };
-use umbel_hosting::{CertificateFiles, HostError};
+use umbel_cluster::hosting::{CertificateFiles, HostError};
 use umbel_ownership::__private::{record_sessions, start_alone};
 use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
 

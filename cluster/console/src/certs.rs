@@ -13,7 +13,7 @@ use umbel_cluster::{
     Authority, CertificateView, CertsError, IssueOptions, Ledger, Overwrite, RevocationListView,
     Validity,
 };
-use umbel_protocol::{ClusterName, NodeName};
+use umbel_cluster::protocol::{ClusterName, NodeName};
 
 use crate::failure::Failure;
 

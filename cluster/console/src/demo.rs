@@ -12,7 +12,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use umbel_actors::Signal;
-use umbel_protocol::NodeName;
+use umbel_cluster::protocol::NodeName;
 
 use crate::demo::cluster::{Answer, Cluster};
 use crate::demo::tally::Tally;
@@ -178,7 +178,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, Failure> {
 /// Counts the files on a cluster and, at the same time, in a single thread.
 async fn count_twice(args: &DemoArgs) -> Result<ExitCode, Failure> {
     let began = Instant::now();
-    if args.files.is_empty() && args.repeat.is_none() && !args.json && umbel_screens::has_terminal()
+    if args.files.is_empty() && args.repeat.is_none() && !args.json && crate::screens::has_terminal()
     {
         return conclude(counting::run(args, &Screen { began, quiet: true }).await?, args, began);
     }

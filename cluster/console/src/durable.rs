@@ -10,8 +10,8 @@ use umbel_cluster::run_directories;
 use umbel_database::sqlx::Executor;
 use umbel_database::{Database, DatabaseUrl};
 use umbel_durable_sql::{CopyError, CopyOptions, SqlStore};
-use umbel_observe::text::{clean, count, quoted};
-use umbel_screens::DurableTool;
+use umbel_cluster::observe::text::{clean, count, quoted};
+use crate::screens::DurableTool;
 
 use crate::failure::Failure;
 use crate::logging;

@@ -4,8 +4,8 @@ use std::fmt;
 use std::io::{self, Write};
 
 use umbel_cluster::{CertsError, StartError, TransportError};
-use umbel_hosting::HostError;
-use umbel_screens::Stop;
+use umbel_cluster::hosting::HostError;
+use crate::screens::Stop;
 
 use crate::certs;
 

@@ -10,9 +10,9 @@ use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use umbel_cluster::Node;
-use umbel_hosting::__private::{Cause, Process};
-use umbel_hosting::Probes;
-use umbel_protocol::{NodeId, PeerState};
+use umbel_cluster::hosting::__private::{Cause, Process};
+use umbel_cluster::hosting::Probes;
+use umbel_cluster::protocol::{NodeId, PeerState};
 
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};

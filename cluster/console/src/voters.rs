@@ -8,9 +8,9 @@ use clap::{Args, Subcommand};
 use umbel_actors::System;
 use umbel_actors::storage::{DirStorage, StorageError};
 use umbel_cluster::run_directories;
-use umbel_observe::text::{clean, count, list, quoted};
+use umbel_cluster::observe::text::{clean, count, list, quoted};
 use umbel_ownership::Survivor;
-use umbel_screens::{VoterChange, VoterList};
+use crate::screens::{VoterChange, VoterList};
 
 use crate::failure::Failure;
 

@@ -1,7 +1,7 @@
 //! The operator's control of the moves for balance.
 
 use tokio::time::timeout;
-use umbel_grants::{Grant, Key, Name, SessionId, Setting};
+use crate::grants::{Grant, Key, Name, SessionId, Setting};
 
 use crate::error::OwnershipError;
 use crate::holding::shared::Shared;

@@ -13,7 +13,7 @@ use umbel_actors::__private::task;
 use umbel_actors::storage::Storage;
 use umbel_cluster::__private::run_on;
 use umbel_cluster::{ExtendError, Node};
-use umbel_protocol::NodeName;
+use umbel_cluster::protocol::NodeName;
 
 use crate::error::StartError;
 use crate::holding::shared::Shared;

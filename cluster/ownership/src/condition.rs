@@ -9,9 +9,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use umbel_grants::__private::{Condition, Defect};
-use umbel_grants::{Grants, Kind, SessionId};
-use umbel_observe::text::list;
+use crate::grants::__private::{Condition, Defect};
+use crate::grants::{Grants, Kind, SessionId};
+use umbel_cluster::observe::text::list;
 
 use crate::holding::database::{Database, Marks};
 use crate::holding::shared::{Shared, State};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 use umbel_actors::{Address, RemoteMessage};
-use umbel_grants::{Key, Kind, Signature};
+use crate::grants::{Key, Kind, Signature};
 
 use crate::entities::{AsyncEntity, EntityOptions, Revision};
 use crate::error::OwnershipError;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
-use umbel_grants::{Name, ROWS_MAX, Refusal};
-use umbel_protocol::IdentityError;
+use crate::grants::{Name, ROWS_MAX, Refusal};
+use umbel_cluster::protocol::IdentityError;
 
 /// The reason why an ownership did not start. The node goes on, and the start can be repeated.
 #[derive(DebugAsDisplay, Error)]

@@ -26,8 +26,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::__private::task;
-use umbel_grants::{Command, Ending, Enrolment, Grants, Key, Move, Name, Row, SessionId};
-use umbel_protocol::NodeId;
+use crate::grants::{Command, Ending, Enrolment, Grants, Key, Move, Name, Row, SessionId};
+use umbel_cluster::protocol::NodeId;
 
 use self::census::Census;
 pub(crate) use self::order::Order;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use umbel_grants::{Purpose, SessionId};
+use crate::grants::{Purpose, SessionId};
 
 use crate::holding::shared::Shared;
 

@@ -24,9 +24,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::task;
 use umbel_cluster::PacketError;
-use umbel_grants::__private::set_verdicts;
-use umbel_grants::{Command, Grants, Leases, Plan, Refusal, SessionId, Verdict};
-use umbel_protocol::NodeName;
+use crate::grants::__private::set_verdicts;
+use crate::grants::{Command, Grants, Leases, Plan, Refusal, SessionId, Verdict};
+use umbel_cluster::protocol::NodeName;
 
 use self::clients::Clients;
 use self::conditions::Conditions;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{timeout, timeout_at};
 use umbel_actors::__private::{FAR_OFF, after};
 use umbel_actors::System;
-use umbel_grants::{Command, Grants, SessionId};
+use crate::grants::{Command, Grants, SessionId};
 
 use crate::clean_up::on_drop;
 use crate::holding::routes::Stage;

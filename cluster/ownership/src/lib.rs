@@ -69,6 +69,7 @@
 //   during such a loan, because the turn may be waiting for that shard.
 
 mod balancing;
+pub mod grants;
 mod builder;
 mod clean_up;
 mod condition;
@@ -114,7 +115,7 @@ pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, Vot
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use umbel_protocol::NodeId;
+    pub use umbel_cluster::protocol::NodeId;
 
     pub use crate::builder::{record_sessions, start_alone};
     pub use crate::condition::watch_database;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::{Address, AskError};
-use umbel_grants::Name;
+use crate::grants::Name;
 
 use crate::entities::{AsyncEntity, Entities};
 use crate::holding::inbox::{self, Handoff};

@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::__private::task;
 use umbel_actors::ShutdownReport;
-use umbel_grants::__private::OfferChange;
-use umbel_grants::{Command, Grants, Key, Kind, Row, SessionId};
+use crate::grants::__private::OfferChange;
+use crate::grants::{Command, Grants, Key, Kind, Row, SessionId};
 
 use crate::clean_up::on_drop;
 use crate::holding::jobs::CANCELLED;

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::__private::Erased;
 use umbel_actors::{Address, RemoteMessage};
 use umbel_cluster::Node;
-use umbel_grants::{
+use crate::grants::{
     self as grants, Command, GATHERING, Grants, Key, Name, Purpose, Refusal, SessionId, Signature,
 };
 

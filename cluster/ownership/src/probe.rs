@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use umbel_grants::{Command, Grants};
+use crate::grants::{Command, Grants};
 
 use crate::log::quorum::Progress;
 

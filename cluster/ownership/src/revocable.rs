@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use umbel_grants::Key;
-use umbel_protocol::NodeId;
+use crate::grants::Key;
+use umbel_cluster::protocol::NodeId;
 
 use crate::entities::{AsyncEntity, Entities};
 use crate::holding::shared::Shared;

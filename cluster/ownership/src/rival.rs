@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use umbel_grants::Grants;
-use umbel_protocol::NodeName;
+use crate::grants::Grants;
+use umbel_cluster::protocol::NodeName;
 
 use crate::holding::shared::{Defeat, Shared};
 use crate::leader::voter::Voter;

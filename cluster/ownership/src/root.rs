@@ -11,7 +11,7 @@ use umbel_actors::__private::owned::Locator;
 use umbel_actors::wire::ActorPath;
 use umbel_cluster::__private::{Account, Owner, refuse, run_on};
 use umbel_cluster::ExtensionHandle;
-use umbel_grants::Grants;
+use crate::grants::Grants;
 
 use crate::clean_up::on_drop;
 use crate::holding::shared::Shared;

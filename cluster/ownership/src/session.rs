@@ -8,8 +8,8 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use umbel_grants::{Changed, Command, Enrolment, Kind, SessionId, Tenure};
-use umbel_protocol::NodeId;
+use crate::grants::{Changed, Command, Enrolment, Kind, SessionId, Tenure};
+use umbel_cluster::protocol::NodeId;
 
 use crate::clean_up::on_drop;
 use crate::holding::loan::renewals;

@@ -8,8 +8,8 @@ use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use umbel_actors::Message;
-use umbel_grants::__private::Offer;
-use umbel_grants::{Command, Kind, Refusal, SessionId, Signature};
+use crate::grants::__private::Offer;
+use crate::grants::{Command, Kind, Refusal, SessionId, Signature};
 
 use crate::error::{NotOffered, OwnershipError};
 use crate::holding::shared::{Shared, State};

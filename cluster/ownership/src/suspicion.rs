@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use tokio::time::{Instant, timeout_at};
-use umbel_grants::SessionId;
-use umbel_protocol::NodeId;
+use crate::grants::SessionId;
+use umbel_cluster::protocol::NodeId;
 
 use crate::holding::shared::Shared;
 use crate::table::evidence::{Evidence, Verdict};

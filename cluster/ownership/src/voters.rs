@@ -6,7 +6,7 @@ mod survivor;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use umbel_protocol::NodeName;
+use umbel_cluster::protocol::NodeName;
 
 pub use self::commands::VoterError;
 pub(crate) use self::commands::{admit, remove, replace, transfer_lead};

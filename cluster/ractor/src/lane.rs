@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use umbel_actors::{SpawnError, SpawnOptions, System};
 use umbel_cluster::{ByteStream, Ride, Rider, RiderError};
-use umbel_protocol::{Identity, NodeId};
+use umbel_cluster::protocol::{Identity, NodeId};
 
 use crate::error::LaneError;
 use crate::introduction::Introduction;

@@ -8,7 +8,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use ractor_cluster::node::NodeConnectionMode;
 use ractor_cluster::{NodeServer, NodeServerMessage};
 use umbel_actors::Message;
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use crate::closed_listener;
 use crate::error::LaneError;

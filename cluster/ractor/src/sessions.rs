@@ -9,7 +9,7 @@ use ractor::ActorRef;
 use ractor_cluster::node::NodeServerSessionInformation;
 use ractor_cluster::{NodeEventSubscription, NodeServerMessage};
 use tokio::sync::watch;
-use umbel_protocol::{ClusterName, LinkId, NodeId};
+use umbel_cluster::protocol::{ClusterName, LinkId, NodeId};
 
 use crate::error::LaneError;
 use crate::revocable::{RevocableStream, Revoker};

@@ -2,7 +2,7 @@
 
 use std::net::ToSocketAddrs;
 
-use umbel_protocol::Endpoint;
+use crate::protocol::Endpoint;
 
 use super::{NodeBuilder, StartError};
 use crate::transport::{AddressError, Transport};

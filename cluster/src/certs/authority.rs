@@ -12,7 +12,7 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use time::OffsetDateTime;
-use umbel_protocol::{ClusterName, Identity, NodeName};
+use crate::protocol::{ClusterName, Identity, NodeName};
 use x509_parser::extensions::GeneralName;
 
 use super::files::{self, PemFile, Secrecy};

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use umbel_protocol::{ClusterName, NodeName};
+use crate::protocol::{ClusterName, NodeName};
 
 use super::files;
 use super::{AUTHORITY_FILE, Authority, CertsError, Credentials, IssueOptions, Overwrite};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::{ClusterName, Identity, NodeName};
+use crate::protocol::{ClusterName, Identity, NodeName};
 
 /// Advice for file systems that give all files the mode of their mount.
 const WITHOUT_CHMOD: &str =

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustls::pki_types::UnixTime;
-use umbel_protocol::NodeName;
+use crate::protocol::NodeName;
 
 use super::{CertificateView, CertsError, Credentials};
 

@@ -2,7 +2,7 @@
 
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
-use umbel_protocol::{Identity, IdentityError};
+use crate::protocol::{Identity, IdentityError};
 use x509_parser::extensions::GeneralName;
 
 /// Maximum length of a SPIFFE ID, which its standard sets.

@@ -19,7 +19,7 @@ use thiserror::Error;
 use tokio::time::sleep;
 use umbel_actors::__private::task;
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::{ClusterName, NodeName};
+use crate::protocol::{ClusterName, NodeName};
 
 use super::authority::creation_error;
 use super::files::PemFile;

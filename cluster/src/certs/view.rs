@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
-use umbel_protocol::Identity;
+use crate::protocol::Identity;
 use x509_parser::extensions::GeneralName;
 
 use super::files::{PemFile, Secrecy};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use umbel_protocol::{Endpoint, Held, Lane, LinkId, NodeId, PeersInput};
+use crate::protocol::{Endpoint, Held, Lane, LinkId, NodeId, PeersInput};
 
 use super::lane_connection::Side;
 use super::{Coordinate, Turn};

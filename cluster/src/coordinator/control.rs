@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 use umbel_actors::__private::deadlock;
-use umbel_protocol::{Control, LinkEnd, LinkId, PeersInput, Reason, RegistryInput, ReplicaError};
+use crate::protocol::{Control, LinkEnd, LinkId, PeersInput, Reason, RegistryInput, ReplicaError};
 
 use super::Turn;
 use crate::lane::{ControlMessage, ControlSender, LaneHost};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 
-use umbel_protocol::{NodeId, NodeName};
+use crate::protocol::{NodeId, NodeName};
 
 use crate::extension::{ExtendError, Extension, ExtensionName, Registration};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use umbel_protocol::Lane;
+use crate::protocol::Lane;
 
 use super::progress::Progress;
 use crate::lane::{DataLane, SentBytes};

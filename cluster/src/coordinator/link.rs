@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::wire::Deliver;
 use umbel_actors::{Address, Exit};
-use umbel_observe::__private::{LinkReading, PathReading};
-use umbel_protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
+use crate::observe::__private::{LinkReading, PathReading};
+use crate::protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 
 use super::Coordinate;
 use super::bulk::BulkDial;

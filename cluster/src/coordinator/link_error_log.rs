@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use umbel_actors::__private::LogThrottle;
-use umbel_protocol::{Endpoint, LinkEnd, LinkId, MemberEvent, MemberState, NodeId, NodeName};
+use crate::protocol::{Endpoint, LinkEnd, LinkId, MemberEvent, MemberState, NodeId, NodeName};
 
 use crate::greeting::DialError;
 use crate::transport::TransportError;
@@ -151,7 +151,7 @@ fn cause(why: &DialError) -> (&str, String) {
 mod tests {
     use std::io::ErrorKind;
 
-    use umbel_protocol::{Incarnation, Member, Profile};
+    use crate::protocol::{Incarnation, Member, Profile};
     use umbel_testkit::log::Warnings;
 
     use super::*;

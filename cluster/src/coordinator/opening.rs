@@ -2,8 +2,8 @@
 
 use std::io::ErrorKind;
 
-use umbel_observe::__private::Mismatch;
-use umbel_protocol::{
+use crate::observe::__private::Mismatch;
+use crate::protocol::{
     Endpoint, Held, Lane, LinkEnd, LinkId, NodeId, NodeName, PeersInput, Reason, Refusal,
     RegistryInput,
 };

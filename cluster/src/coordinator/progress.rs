@@ -1,6 +1,6 @@
 //! Decides whether a lane other than the control lane has stalled.
 
-use umbel_protocol::PeersConfig;
+use crate::protocol::PeersConfig;
 
 use crate::transport::Totals;
 

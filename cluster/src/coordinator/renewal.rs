@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_protocol::{Control, Held, Hello, Lane, LinkEnd, LinkId, PeersInput, Reason, Refusal};
+use crate::protocol::{Control, Held, Hello, Lane, LinkEnd, LinkId, PeersInput, Reason, Refusal};
 
 use super::lane_connection::{LaneConnection, Lifetime, Side};
 use super::{Coordinate, Turn, Verdict};

@@ -10,7 +10,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::Backoff;
-use umbel_protocol::{Endpoint, Held, Hello, Lane, LinkId, NodeId, PeersConfig, Refusal};
+use crate::protocol::{Endpoint, Held, Hello, Lane, LinkId, NodeId, PeersConfig, Refusal};
 
 use super::link::Link;
 use crate::context::NodeContext;

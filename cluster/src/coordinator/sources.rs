@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use umbel_protocol::Endpoint;
+use crate::protocol::Endpoint;
 
 /// The configured seeds, and the current seeds of each source.
 #[derive(Default)]

@@ -49,7 +49,7 @@ pub(super) async fn race<T>(
 #[cfg(test)]
 mod tests {
     use tokio::time::{Instant, sleep};
-    use umbel_protocol::Refusal;
+    use crate::protocol::Refusal;
 
     use super::*;
     use crate::transport::Step;

@@ -1,6 +1,6 @@
 use umbel_actors::codec::CODEC_ID;
 use umbel_actors::wire::MESSAGE_COSTS_BYTES;
-use umbel_protocol::{CodecId, Identity, Incarnation, Over, Side, VersionRange};
+use crate::protocol::{CodecId, Identity, Incarnation, Over, Side, VersionRange};
 
 use super::*;
 use crate::context::PROTOCOL;

@@ -11,7 +11,7 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use umbel_actors::__private::deadlock::Wait;
 use umbel_actors::codec::{self, DecodeError, EncodeError, Limits};
-use umbel_protocol::Control;
+use crate::protocol::Control;
 
 use self::window::{Class, Window};
 use super::frame::{FrameError, skip_field};

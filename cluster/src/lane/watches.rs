@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use umbel_actors::{Exit, Watch};
-use umbel_protocol::{Control, Ended};
+use crate::protocol::{Control, Ended};
 
 use super::control::ControlSender;
 

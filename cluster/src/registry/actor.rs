@@ -62,7 +62,7 @@ mod tests {
 
     use serde::{Deserialize, Serialize};
     use tokio::time::sleep;
-    use umbel_protocol::Identity;
+    use crate::protocol::Identity;
 
     use super::*;
     use crate::{HealthCheck, MemoryNetwork, Node, Offer};

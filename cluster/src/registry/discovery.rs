@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 
 use futures_util::Stream;
 use umbel_actors::{Message, RemoteMessage};
-use umbel_protocol::Query;
+use crate::protocol::Query;
 
 use super::instance::Instance;
 use super::live_instances::LiveInstances;

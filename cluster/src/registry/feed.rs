@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
-use umbel_protocol::{Entry, Query, RegistryEvent, ReplicaEventKind};
+use crate::protocol::{Entry, Query, RegistryEvent, ReplicaEventKind};
 
 /// Maximum number of unread changes in a feed. When there are more, the reader starts over from the
 /// current state, so it always ends up with that.

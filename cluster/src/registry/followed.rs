@@ -13,7 +13,7 @@ use umbel_actors::__private::named::{Directory, Listing, Named};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::wire::{ActorPath, Encode, Imported, Route, RouteError, WireError};
 use umbel_actors::{Exit, System, Watch};
-use umbel_protocol::{Entry, EntryName, Found, Query, RegistryEvent, ReplicaEventKind};
+use crate::protocol::{Entry, EntryName, Found, Query, RegistryEvent, ReplicaEventKind};
 
 use super::schema_of;
 use crate::context::NodeContext;

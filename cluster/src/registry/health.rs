@@ -16,7 +16,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::task::AbortOnDrop;
 use umbel_actors::wire::Deliver;
-use umbel_protocol::{
+use crate::protocol::{
     Checkup, CheckupInput, CheckupOutput, Entry, EntryName, Health, HealthConfig, RegistryInput,
     ReplicaError,
 };
@@ -277,7 +277,7 @@ impl NodeContext {
 
     /// Publishes that an actor is unhealthy, but still better than none for an address that follows its name.
     fn publish_busy(&self, (actor, name): &EntryKey) -> Result<(), ReplicaError> {
-        let key = umbel_protocol::EntryKey { name: name.clone(), actor: *actor };
+        let key = crate::protocol::EntryKey { name: name.clone(), actor: *actor };
         let Some(entry) = self.with_registry(|it| it.own(&key).cloned()) else { return Ok(()) };
         self.registry(RegistryInput::Register {
             name: key.name,

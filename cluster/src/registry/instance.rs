@@ -5,7 +5,7 @@ use std::fmt;
 
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{Address, Message, RemoteMessage};
-use umbel_protocol::{EntryName, Found, Health, Load, NodeId};
+use crate::protocol::{EntryName, Found, Health, Load, NodeId};
 
 use super::pick::{ByKey, Candidate, Pick};
 use super::schema;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use umbel_actors::RemoteMessage;
-use umbel_protocol::{Found, Query, RegistryEvent, ReplicaEventKind};
+use crate::protocol::{Found, Query, RegistryEvent, ReplicaEventKind};
 
 use super::discovery::Change;
 use super::feed::{FeedGuard, FeedItem};

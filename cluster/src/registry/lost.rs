@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use tokio::time::Instant;
-use umbel_protocol::{Entry, EntryName, NodeName, Query, RegistryEvent, ReplicaEventKind};
+use crate::protocol::{Entry, EntryName, NodeName, Query, RegistryEvent, ReplicaEventKind};
 
 /// Maximum number of lost entries that a node remembers.
 const LOST_MAX: usize = 1024;

@@ -1,7 +1,7 @@
 //! Load-balancing policies.
 
 use umbel_actors::__private::rendezvous::{self, best, one_of};
-use umbel_protocol::{Load, NodeId};
+use crate::protocol::{Load, NodeId};
 
 /// A load-balancing policy for [`Discovery::pick`](super::Discovery::pick).
 ///
@@ -69,7 +69,7 @@ pub struct Random;
 
 /// Picks a random actor among those with the lowest load.
 ///
-/// Loads are [published](umbel_protocol::LOADS_BYTES_MAX) at most once a second, and only in powers
+/// Loads are [published](crate::protocol::LOADS_BYTES_MAX) at most once a second, and only in powers
 /// of two. All callers therefore pick from the same few actors for up to a second. This policy
 /// balances work that takes seconds, but not short bursts.
 #[derive(Clone, Copy, Debug, Default)]

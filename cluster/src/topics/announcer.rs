@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included};
 
 use serde::{Deserialize, Serialize};
-use umbel_protocol::{ReplicaError, Topic};
+use crate::protocol::{ReplicaError, Topic};
 
 use super::Pace;
 

@@ -8,7 +8,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_protocol::{NodeName, ReplicaError, Topic};
+use crate::protocol::{NodeName, ReplicaError, Topic};
 
 use super::announcer::Subscribed;
 use super::{Pace, TOPICS_MOST};

@@ -15,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use umbel_actors::__private::topic::LossCount;
-use umbel_protocol::{InterestView, NodeId, NodeName, ReplicaError, Topic, TopicView};
+use crate::protocol::{InterestView, NodeId, NodeName, ReplicaError, Topic, TopicView};
 
 use self::link::Link;
 pub(super) use self::link::Route;

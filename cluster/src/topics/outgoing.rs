@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, timeout};
 use umbel_actors::wire::RouteError;
-use umbel_protocol::Topic as TopicName;
+use crate::protocol::Topic as TopicName;
 
 use super::audience::Counts;
 use super::interests::Route;

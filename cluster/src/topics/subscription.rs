@@ -10,7 +10,7 @@ use futures_util::Stream;
 use tokio::sync::watch;
 use umbel_actors::__private::topic::LossCount;
 use umbel_actors::{Forwarding, Subscription};
-use umbel_protocol::{ReplicaError, Topic as TopicName};
+use crate::protocol::{ReplicaError, Topic as TopicName};
 
 use super::gap_watch::{Counters, GapWatch, Seen};
 use super::sink::Sink;

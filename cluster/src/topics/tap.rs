@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use umbel_actors::{Overflow, RemoteMessage};
-use umbel_protocol::NodeName;
+use crate::protocol::NodeName;
 
 use super::sink::{Listener, TypedSink};
 use super::subscription::InterestGuard;

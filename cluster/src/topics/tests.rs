@@ -1,5 +1,5 @@
 use serde::{Deserialize, Serialize};
-use umbel_protocol::Identity;
+use crate::protocol::Identity;
 
 use super::*;
 use crate::transport::MemoryNetwork;

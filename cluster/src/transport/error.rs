@@ -6,7 +6,7 @@ use std::{fmt, io};
 use rustls::{AlertDescription, CertificateError};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::EndpointError;
+use crate::protocol::EndpointError;
 
 /// The error of a failed connection or listener.
 #[derive(DebugAsDisplay, Error)]

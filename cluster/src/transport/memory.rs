@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-use umbel_protocol::Identity;
+use crate::protocol::Identity;
 
 use super::pipe::{Cut, PipeEnd};
 use super::{CertificateFault, Connection, Incoming, Listener, Transport, TransportError};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use umbel_observe::__private::TcpReading;
+use crate::observe::__private::TcpReading;
 
 use super::tcp::Descriptor;
 

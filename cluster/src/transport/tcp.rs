@@ -14,7 +14,7 @@ use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use umbel_protocol::Identity;
+use crate::protocol::Identity;
 
 use super::{
     AddressError, CertificateFault, Connection, DialOptions, Incoming, Listener, Proof, Sensor,

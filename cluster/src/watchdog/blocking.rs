@@ -4,7 +4,7 @@ use std::thread::ThreadId;
 use std::time::Duration;
 
 use umbel_actors::__private::inspect::ThreadsReading;
-use umbel_observe::__private::Lateness;
+use crate::observe::__private::Lateness;
 
 use super::lag::{INTERVAL, LATE_AFTER};
 

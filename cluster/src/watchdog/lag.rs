@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use umbel_actors::__private::inspect::Occupant;
-use umbel_observe::__private::Lateness;
+use crate::observe::__private::Lateness;
 
 /// Interval of the samples.
 pub(super) const INTERVAL: Duration = Duration::from_millis(250);

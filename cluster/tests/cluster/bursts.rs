@@ -9,7 +9,7 @@ use tokio::task::unconstrained;
 use tokio::time::sleep;
 use umbel_actors::Message;
 use umbel_cluster::{ClusterSubscription, Extension, ExtensionHandle, MemoryNetwork, Node};
-use umbel_protocol::{Identity, NodeId};
+use umbel_cluster::protocol::{Identity, NodeId};
 
 const SECOND: Duration = Duration::from_secs(1);
 

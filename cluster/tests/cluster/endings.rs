@@ -13,7 +13,7 @@ use umbel_cluster::{
     Authority, Change, Connection, IssueOptions, Listener, MemoryNetwork, MemoryTransport, Node,
     NodeConfig, RegisterError, TcpTransport, Transport, TransportError,
 };
-use umbel_protocol::{Identity, PeerState};
+use umbel_cluster::protocol::{Identity, PeerState};
 use umbel_testkit::either::Either;
 
 /// A short time, far below the maximum silence after which every failure is noticed.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use umbel_cluster::{ExtendError, Extension, ExtensionHandle, MemoryNetwork, Node, PacketError};
-use umbel_protocol::{Identity, NodeId};
+use umbel_cluster::protocol::{Identity, NodeId};
 
 const LONG: Duration = Duration::from_secs(60);
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use umbel_actors::codec::{self, Limits};
 use umbel_cluster::Connection;
-use umbel_protocol::{Hello, Refusal, VersionRange, Welcome};
+use umbel_cluster::protocol::{Hello, Refusal, VersionRange, Welcome};
 
 /// The versions that a later release may offer.
 pub(crate) const VERSIONS: VersionRange = VersionRange { min: 5, max: 6 };

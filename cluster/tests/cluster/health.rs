@@ -12,7 +12,7 @@ use umbel_cluster::{
     Change, Health, HealthCheck, HealthConfig, LeastLoaded, MemoryNetwork, Node, Offer, Query,
     RegisterError, ResolveError,
 };
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::either::Either;
 
 /// Time is paused, so it only advances when all tasks are idle.

@@ -10,7 +10,7 @@ use umbel_actors::{Clock, WallClock};
 use umbel_cluster::{
     Authority, Connection, Credentials, IssueOptions, Node, NodeConfig, TcpTransport, Transport,
 };
-use umbel_protocol::{
+use umbel_cluster::protocol::{
     CodecId, Held, Hello, Incarnation, Lane, LinkId, NodeId, Refusal, VersionRange, Welcome,
 };
 use umbel_testkit::clock;
@@ -324,7 +324,7 @@ async fn answers_refusals_and_cancellations_of_unknown_asks_are_ignored() {
 
 #[tokio::test]
 async fn a_registry_entry_in_the_name_of_another_node_closes_the_link() {
-    use umbel_protocol::{Control, Entry, EntryKey, ReplicaMessage};
+    use umbel_cluster::protocol::{Control, Entry, EntryKey, ReplicaMessage};
     let entry = Entry::new("Greet#00000000".try_into().unwrap());
     let key = EntryKey { name: "greeter".try_into().unwrap(), actor: 1 };
     let victim = NodeId { name: "victim".parse().unwrap(), incarnation: Incarnation(1) };
@@ -376,7 +376,7 @@ async fn a_client_with_an_invalid_or_incomplete_greeting_is_closed() {
 /// Returns a node and the two lanes of a link that its peer opened but never uses.
 async fn silent_link() -> (Node, Vec<Connection>) {
     use umbel_cluster::MemoryNetwork;
-    use umbel_protocol::Identity;
+    use umbel_cluster::protocol::Identity;
     let network = MemoryNetwork::new();
     let identity = |name: &str| Identity::new("shop".parse().unwrap(), name.parse().unwrap());
     let node = Node::builder()
@@ -409,7 +409,7 @@ async fn a_leaving_node_waits_at_most_a_second_for_a_peer_that_ignores_the_goodb
 async fn stay_after_goodbye(interval: Duration) -> Duration {
     let (node, mut lanes) = silent_link().await;
     let mut goodbye = vec![0; 4];
-    codec::encode(&umbel_protocol::Control::Goodbye, &mut goodbye, 64).unwrap();
+    codec::encode(&umbel_cluster::protocol::Control::Goodbye, &mut goodbye, 64).unwrap();
     let length = (goodbye.len() - 4) as u32;
     goodbye[..4].copy_from_slice(&length.to_le_bytes());
     lanes[0].stream.write_all(&goodbye).await.unwrap();

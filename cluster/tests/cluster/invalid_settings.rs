@@ -6,7 +6,7 @@ use umbel_cluster::{
     AddressError, Authority, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeConfig,
     RegisterError, StartError,
 };
-use umbel_protocol::{Identity, PeersConfigError};
+use umbel_cluster::protocol::{Identity, PeersConfigError};
 
 use crate::echo::{Echo, EchoMessage};
 

@@ -12,7 +12,7 @@ use umbel_actors::{
     TellError,
 };
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::either::Either;
 
 const SOON: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use umbel_cluster::{
     Authority, Dns, IssueOptions, MemberChange, MemoryNetwork, Node, NodeBuilder, SeedSource,
     StartError,
 };
-use umbel_protocol::{Endpoint, Identity, MemberState};
+use umbel_cluster::protocol::{Endpoint, Identity, MemberState};
 use umbel_testkit::log::Warnings;
 
 const SOON: Duration = Duration::from_secs(30);

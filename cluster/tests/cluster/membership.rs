@@ -21,7 +21,7 @@ use umbel_cluster::{
     Authority, ByteStream, Connection, Credentials, Incoming, IssueOptions, Listener, MemberChange,
     Node, NodeConfig, Overwrite, TcpTransport, Transport, TransportError,
 };
-use umbel_protocol::{Identity, MemberState};
+use umbel_cluster::protocol::{Identity, MemberState};
 
 const CHILD: &str = "UMBEL_TEST_MEMBER";
 

@@ -11,7 +11,7 @@ use umbel_actors::{
 use umbel_cluster::{
     Authority, Change, IssueOptions, MemoryNetwork, Node, NodeConfig, ResolveError,
 };
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::cluster::patient;
 use umbel_testkit::either::Either;
 use umbel_testkit::size;

@@ -14,7 +14,7 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Message, Reply, System,
 };
 use umbel_cluster::{MemoryNetwork, Node};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::either::Either;
 
 #[derive(Message, Serialize, Deserialize)]

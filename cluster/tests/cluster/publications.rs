@@ -17,7 +17,7 @@ use umbel_cluster::{
     ByteStream, ClusterTopic, Connection, Incoming, Listener, MemoryNetwork, MemoryTransport, Node,
     Transport, TransportError,
 };
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use crate::echo::{Echo, EchoRef};
 

@@ -11,7 +11,7 @@ use umbel_cluster::{
     ByKey, Change, HealthCheck, LocalFirst, MemoryNetwork, Node, Offer, Pick, Query, Random,
     RoundRobin,
 };
-use umbel_protocol::{Identity, RegistryView};
+use umbel_cluster::protocol::{Identity, RegistryView};
 use umbel_testkit::size;
 
 use crate::echo::{Echo, EchoMessage};

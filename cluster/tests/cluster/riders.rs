@@ -14,7 +14,7 @@ use umbel_actors::codec;
 use umbel_cluster::{
     MemoryNetwork, MemoryTransport, Node, Ride, Rider, RiderError, StartError, Transport,
 };
-use umbel_protocol::{CodecId, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Refusal};
+use umbel_cluster::protocol::{CodecId, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Refusal};
 
 use crate::greeting::{Answer, VERSIONS, greet};
 

@@ -16,7 +16,7 @@ use umbel_cluster::{
     Authority, CertificateView, CertsError, Credentials, IssueOptions, ListDates, MemoryNetwork,
     Node, NodeConfig, StartError,
 };
-use umbel_protocol::{Identity, LinkId, PeerState};
+use umbel_cluster::protocol::{Identity, LinkId, PeerState};
 use umbel_testkit::cluster::patient;
 use umbel_testkit::size;
 

@@ -7,7 +7,7 @@ use tokio::sync::Semaphore;
 use umbel_actors::simple::ActorResult;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply, TellError};
 use umbel_cluster::{MemoryNetwork, Node};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::size;
 
 const SOON: Duration = Duration::from_secs(60);

@@ -11,7 +11,7 @@ use umbel_cluster::{
     ClusterSubscription, ClusterTopic, Connection, Listener, MemoryNetwork, MemoryTransport, Node,
     NodeConfig, Transport, TransportError,
 };
-use umbel_protocol::{Identity, Lane};
+use umbel_cluster::protocol::{Identity, Lane};
 use umbel_testkit::log::Warnings;
 
 use crate::valve::Valve;

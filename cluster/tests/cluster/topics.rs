@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use umbel_actors::Message;
 use umbel_cluster::{MemoryNetwork, Node, NodeBuilder};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 const SOON: Duration = Duration::from_secs(60);
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, TcpTransport, Transport};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::transport::{self as conformance, Subject};
 
 mod company;

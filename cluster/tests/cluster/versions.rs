@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 use umbel_actors::codec::CODEC_ID;
 use umbel_cluster::{MemoryNetwork, MemoryTransport, Node, NodeBuilder, Observe, Transport};
-use umbel_observe::schema::{self, Request};
-use umbel_protocol::{
+use umbel_cluster::observe::schema::{self, Request};
+use umbel_cluster::protocol::{
     CodecId, Held, Identity, Incarnation, Lane, LinkId, NodeId, Refusal, Terms, VersionRange,
 };
 use umbel_testkit::log::Warnings;

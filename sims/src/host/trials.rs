@@ -4,7 +4,7 @@ use std::any::Any;
 
 use umbel_actors::System;
 use umbel_cluster::{Node, NodeBuilder};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::{Host, address};
 use crate::network::{Place, SimTransport};

@@ -1,6 +1,6 @@
 //! At the end, all nodes agree on members, links, registry and topics.
 
-use umbel_protocol::MemberState;
+use umbel_cluster::protocol::MemberState;
 
 use crate::standing::Standing;
 

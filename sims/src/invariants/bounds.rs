@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use umbel_cluster::Unsent;
-use umbel_protocol::NodeId;
+use umbel_cluster::protocol::NodeId;
 
 use super::{Findings, Invariant};
 use crate::snapshot::Snapshot;

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use umbel_protocol::NodeId;
+use umbel_cluster::protocol::NodeId;
 
 use super::{Findings, Invariant};
 use crate::record::{Record, Recorded};
@@ -63,7 +63,7 @@ impl Invariant for DownIsFinal {
 
 #[cfg(test)]
 mod tests {
-    use umbel_protocol::MemberState;
+    use umbel_cluster::protocol::MemberState;
 
     use super::super::tests::{found, life, looked, standing};
     use super::*;

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use umbel_protocol::{Incarnation, NodeId, NodeName};
+use umbel_cluster::protocol::{Incarnation, NodeId, NodeName};
 
 use super::{Findings, Invariant};
 use crate::record::{Record, Recorded};
@@ -61,7 +61,7 @@ impl Invariant for LivesGrow {
 
 #[cfg(test)]
 mod tests {
-    use umbel_protocol::MemberState;
+    use umbel_cluster::protocol::MemberState;
 
     use super::super::tests::{found, life};
     use super::*;

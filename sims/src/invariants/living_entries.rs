@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use umbel_protocol::NodeId;
+use umbel_cluster::protocol::NodeId;
 
 use super::down_is_final::parts_within;
 use super::{Findings, Invariant};
@@ -73,7 +73,7 @@ impl Invariant for LivingEntries {
 
 #[cfg(test)]
 mod tests {
-    use umbel_protocol::MemberState;
+    use umbel_cluster::protocol::MemberState;
 
     use super::super::tests::{entry, judged, life, looked, recorded, standing};
     use super::*;

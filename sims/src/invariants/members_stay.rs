@@ -1,4 +1,4 @@
-use umbel_protocol::MemberState;
+use umbel_cluster::protocol::MemberState;
 
 use super::{Findings, Invariant};
 use crate::episode::Episode;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::task::Waker;
 use std::time::Duration;
 
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::{Place, WINDOW_BYTES};
 use crate::chance::Chance;

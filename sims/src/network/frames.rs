@@ -1,7 +1,7 @@
 //! The network's view of the bytes of nodes: it finds the lane of a connection, and plants bugs.
 
 use umbel_actors::codec::{self, Limits};
-use umbel_protocol::Hello;
+use umbel_cluster::protocol::Hello;
 
 use super::connection::Payload;
 use super::{Network, Side};
@@ -25,10 +25,10 @@ fn hello(bytes: &[u8]) -> Option<Hello> {
 /// Returns the lane that a dialler's first write asks for.
 pub(super) fn lane_of(bytes: &[u8]) -> Option<Lane> {
     match hello(bytes)?.lane {
-        umbel_protocol::Lane::Control => Some(Lane::Control),
-        umbel_protocol::Lane::Data => Some(Lane::Data),
-        umbel_protocol::Lane::Bulk => Some(Lane::Bulk),
-        umbel_protocol::Lane::Rider => None,
+        umbel_cluster::protocol::Lane::Control => Some(Lane::Control),
+        umbel_cluster::protocol::Lane::Data => Some(Lane::Data),
+        umbel_cluster::protocol::Lane::Bulk => Some(Lane::Bulk),
+        umbel_cluster::protocol::Lane::Rider => None,
     }
 }
 

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, poll_fn};
 use umbel_cluster::{Connection, Incoming, Listener, TransportError};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::connection::Payload;
 use super::stream::SimStream;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::connection::{Connection, Payload, Read, Written};
 use super::{Network, Path, Place, Side, frames};

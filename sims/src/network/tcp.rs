@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use tokio::time::timeout;
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::connection::Payload;
 use super::listener::{Door, SimListener, poll_call};

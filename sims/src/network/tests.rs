@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::connection::{Read, Written};
 use super::listener::Door;

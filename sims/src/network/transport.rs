@@ -10,7 +10,7 @@ use umbel_cluster::__private::Simulation;
 use umbel_cluster::{
     CertificateFault, Connection, DialOptions, Listener, Transport, TransportError,
 };
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::connection::{Payload, Refused};
 use super::listener::{Door, SimListener};

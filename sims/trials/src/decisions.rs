@@ -1,5 +1,5 @@
-//! The cluster's decisions alone: the real [`Peers`](umbel_protocol::Peers) and
-//! [`Registry`](umbel_protocol::Registry) state machines with the real handshake, on simulated
+//! The cluster's decisions alone: the real [`Peers`](umbel_cluster::protocol::Peers) and
+//! [`Registry`](umbel_cluster::protocol::Registry) state machines with the real handshake, on simulated
 //! machines and a simulated network. Without runtimes and bytes, it runs thousands of seeds a
 //! minute.
 //!

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use umbel_cluster::{Dns, Node, NodeBuilder, Observe};
-use umbel_hosting::{CertificateFiles, Host, HostBuilder};
+use umbel_cluster::hosting::{CertificateFiles, Host, HostBuilder};
 use umbel_modules::__private::ClusterSection;
 use umbel_ownership::{Ownership, OwnershipBuilder};
 

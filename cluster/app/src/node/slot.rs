@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use umbel_cluster::{NodeName, SeedSource};
-use umbel_protocol::Endpoint;
+use umbel_cluster::protocol::Endpoint;
 
 use crate::error::AppError;
 use crate::settings::Settings;

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use clap::Args;
 use serde::Serialize;
 use tokio::time::Instant;
-use umbel_observe::text::number;
-use umbel_protocol::NodeName;
-use umbel_screens::{Ledger, dollars};
+use umbel_cluster::observe::text::number;
+use umbel_cluster::protocol::NodeName;
+use crate::screens::{Ledger, dollars};
 
 pub(super) use self::account::hold;
 use self::bank::{Audit, Bank};
@@ -81,7 +81,7 @@ struct Kill {
 
 /// Runs the demo. The exit status is 1 if a sum or an account was wrong.
 pub(super) async fn run(args: &DemoArgs, own: &AccountsArgs) -> Result<ExitCode, Failure> {
-    let is_shown = own.kills.is_none() && !args.json && umbel_screens::has_terminal();
+    let is_shown = own.kills.is_none() && !args.json && crate::screens::has_terminal();
     let screen = Screen { began: Instant::now(), quiet: is_shown || args.json };
     let folder = temporary_folder("the accounts")?;
     let mut workers = Workers::new(args, &screen, Some(folder.path())).await?;

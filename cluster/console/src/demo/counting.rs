@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use umbel_cluster::{Discovery, Node, RoundRobin};
-use umbel_observe::text::count;
-use umbel_protocol::NodeName;
+use umbel_cluster::observe::text::count;
+use umbel_cluster::protocol::NodeName;
 
 use crate::demo::cluster::{Answer, ask};
 use crate::demo::live::{Live, OPEN_MAX, Subject};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use umbel_cluster::Observer;
-use umbel_observe::schema::Severity;
-use umbel_protocol::NodeName;
-use umbel_screens::{Client, Dashboard};
+use umbel_cluster::observe::schema::Severity;
+use umbel_cluster::protocol::NodeName;
+use crate::screens::{Client, Dashboard};
 
 use crate::demo::DemoArgs;
 use crate::demo::story::{Fault, PAUSE, Plot, Progress, Story, Wording};
@@ -75,7 +75,7 @@ impl<'a, S: Subject> Live<'a, S> {
         *self.story.plot.lock() =
             Plot { is_users_turn: planned.is_none(), planned, ..Plot::default() };
         self.observer.set_director(self.story.clone());
-        let top = umbel_screens::top(client.clone(), Dashboard::local(client).await.ok());
+        let top = crate::screens::top(client.clone(), Dashboard::local(client).await.ok());
         tokio::select! {
             quit = top => Ok(quit?),
             failed = self.run_until(|_| false) => failed,

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use umbel_observe::__private::Director;
-use umbel_observe::text::{count, number, span};
-use umbel_protocol::NodeName;
+use umbel_cluster::observe::__private::Director;
+use umbel_cluster::observe::text::{count, number, span};
+use umbel_cluster::protocol::NodeName;
 
 /// Time before the planned kill at which it is announced.
 const WARNING: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use clap::{Args, Subcommand};
 use umbel_durable_sql::__private_sql::{RetireError, Retirement};
 use umbel_durable_sql::SqlStore;
-use umbel_observe::text::{clean, count};
+use umbel_cluster::observe::text::{clean, count};
 
 use super::{confirm, open};
 use crate::failure::Failure;

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use clap::Args;
 use umbel_durable_sql::__private_sql::{EventPlace, Skip};
 use umbel_durable_sql::SqlStore;
-use umbel_observe::text::clean;
+use umbel_cluster::observe::text::clean;
 
 use super::{confirm, open};
 use crate::failure::Failure;

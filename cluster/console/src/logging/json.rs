@@ -13,7 +13,7 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 use umbel_actors::__private::log::clean;
 use umbel_actors::WallClock;
-use umbel_observe::schema::Time;
+use umbel_cluster::observe::schema::Time;
 
 use super::LineStart;
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::json;
 use tokio::sync::Mutex;
 use umbel_cluster::Node;
-use umbel_hosting::__private::Renewal;
+use umbel_cluster::hosting::__private::Renewal;
 
 use crate::certs;
 use crate::failure::Failure;

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 use umbel_actors::WallClock;
-use umbel_observe::schema::Time;
+use umbel_cluster::observe::schema::Time;
 
 /// Prints a node's events to standard output, as sentences or as one JSON object per line.
 ///

@@ -13,7 +13,7 @@ use umbel::agents::{
 use umbel::cluster_agents::ClusterAgents;
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Permission};
 use umbel_ownership::Ownership;
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::agents::{Place, desk, has, lenient, obedient};
 
 use crate::shop::MARKUP;

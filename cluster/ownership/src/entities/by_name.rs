@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use umbel_actors::__private::methods::{Asking, EntityPath, Route, owner};
 use umbel_actors::methods::{Error, Keyed};
 use umbel_actors::{ASK_DEADLINE, AskError, RemoteMessage, System};
-use umbel_grants::{Kind, Name};
+use crate::grants::{Kind, Name};
 
 use super::encoding;
 use super::key::{KEY_BYTES_MAX, Key};

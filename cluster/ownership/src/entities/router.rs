@@ -11,7 +11,7 @@ use umbel_actors::__private::methods::Asking;
 use umbel_actors::__private::task;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{AskError, Reply, TellError};
-use umbel_grants::{Key, Name};
+use crate::grants::{Key, Name};
 
 use super::gates::{Entry, Gate, Gates, Room, Wait};
 use super::key::{AnyKey, SharedKey, shard_by};

@@ -15,7 +15,7 @@ use umbel_actors::__private::after;
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::__private::task;
 use umbel_actors::wire::Deliver;
-use umbel_grants::Name;
+use crate::grants::Name;
 
 use super::arrival;
 use super::census::Ledger;

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{ASK_DEADLINE, Address, AskError, RemoteMessage, Reply, TellError};
-use umbel_grants::Name;
+use crate::grants::Name;
 
 use super::gates::Wait;
 use super::key::{AnyKey, Key};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use umbel_actors::__private::after;
 use umbel_actors::MAILBOX_CAPACITY;
-use umbel_grants::SHARDS_MAX;
+use crate::grants::SHARDS_MAX;
 
 use super::remembered::AnyKeyStore;
 use crate::error::OwnershipError;

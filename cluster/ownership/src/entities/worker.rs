@@ -16,7 +16,7 @@ use umbel_actors::__private::owned::Grant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::wire::Deliver;
 use umbel_actors::{RemoteMessage, Restart, Shutdown};
-use umbel_grants::Name;
+use crate::grants::Name;
 
 use super::by_name::family;
 use super::encoding;

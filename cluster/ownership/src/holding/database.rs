@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::Backoff;
-use umbel_grants::{Command, Key, Kind, Refusal, SessionId};
+use crate::grants::{Command, Key, Kind, Refusal, SessionId};
 
 use self::lookups::consult;
 pub(crate) use self::lookups::serve;

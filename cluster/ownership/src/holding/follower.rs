@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
-use umbel_grants::Changed;
+use crate::grants::Changed;
 
 use crate::holding::shared::Shared;
 use crate::table::encoding::{decode_command, decode_snapshot};

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{Address, AskError};
-use umbel_grants::{Key, SessionId};
+use crate::grants::{Key, SessionId};
 
 use crate::holding::inbox::{self, Handoff};
 use crate::holding::shared::Shared;
@@ -278,7 +278,7 @@ impl Loans {
 
 #[cfg(test)]
 mod tests {
-    use umbel_grants::Name;
+    use crate::grants::Name;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
-use umbel_grants::{Move, SessionId};
-use umbel_protocol::NodeName;
+use crate::grants::{Move, SessionId};
+use umbel_cluster::protocol::NodeName;
 
 use crate::holding::Holding;
 use crate::holding::shared::State;

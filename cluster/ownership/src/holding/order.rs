@@ -3,7 +3,7 @@
 use std::future::pending;
 
 use tokio::sync::watch;
-use umbel_grants::Move;
+use crate::grants::Move;
 
 /// The instruction for a holding.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use umbel_actors::ShutdownReport;
 use umbel_cluster::__private::Account;
-use umbel_grants::Name;
+use crate::grants::Name;
 
 use crate::holding::census::Totals;
 use crate::holding::shared::Shared;

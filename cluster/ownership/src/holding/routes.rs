@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use umbel_actors::__private::owned::{Location, Locator, Placement};
 use umbel_actors::wire::ActorPath;
-use umbel_grants::{Grants, Key, Name, Purpose};
+use crate::grants::{Grants, Key, Name, Purpose};
 
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use umbel_actors::__private::owned::Locator;
 use umbel_cluster::Node;
-use umbel_grants::__private::Defect;
-use umbel_grants::{
+use crate::grants::__private::Defect;
+use crate::grants::{
     Changed, Command, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
 };
-use umbel_protocol::NodeName;
+use umbel_cluster::protocol::NodeName;
 
 use crate::holding::database::Database;
 use crate::holding::jobs::Jobs;

@@ -4,7 +4,7 @@ use std::any::TypeId;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use umbel_grants::{Command, Ending, Grant, Kind};
+use crate::grants::{Command, Ending, Grant, Kind};
 
 use crate::holding::shared::Runners;
 use crate::holding::{Fate, Holding, Outcome, Runner, Transfer};

@@ -4,12 +4,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use umbel_grants::{Grant, Grants, Key, Kind, Name, SessionId};
-use umbel_observe::__private::{
+use crate::grants::{Grant, Grants, Key, Kind, Name, SessionId};
+use umbel_cluster::observe::__private::{
     JournalReading, ObservedOwnership, OwnershipReading, RivalReading, Steering,
 };
-use umbel_observe::schema::{Entities, HotKey, Voter};
-use umbel_protocol::NodeId;
+use umbel_cluster::observe::schema::{Entities, HotKey, Voter};
+use umbel_cluster::protocol::NodeId;
 
 use super::Owned;
 use crate::holding::Lapse;

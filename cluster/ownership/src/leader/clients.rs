@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio_util::task::AbortOnDropHandle;
-use umbel_grants::{SESSIONS_MAX, SessionId};
-use umbel_protocol::NodeName;
+use crate::grants::{SESSIONS_MAX, SessionId};
+use umbel_cluster::protocol::NodeName;
 
 use crate::table::packet::Path;
 

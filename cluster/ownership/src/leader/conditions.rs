@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use umbel_grants::__private::{Condition, Fitness, Verdicts};
-use umbel_grants::{Grants, SESSIONS_MAX, SessionId};
+use crate::grants::__private::{Condition, Fitness, Verdicts};
+use crate::grants::{Grants, SESSIONS_MAX, SessionId};
 
 use crate::table::links::Links;
 use crate::table::packet::{Packet, Path};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use umbel_grants::SessionId;
+use crate::grants::SessionId;
 
 use crate::leader::shared_log::Writer;
 use crate::log::quorum::{Quorum, Undecided};

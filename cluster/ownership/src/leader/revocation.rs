@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use umbel_grants::{Command, Grants, SessionId};
+use crate::grants::{Command, Grants, SessionId};
 
 use super::Leader;
 use super::stalls::Stalls;
@@ -82,9 +82,9 @@ pub(super) fn revoke_stalled(
 
 #[cfg(test)]
 mod tests {
-    use umbel_grants::__private::Offer;
-    use umbel_grants::{Enrolment, Kind, Plan, Signature};
-    use umbel_protocol::{Incarnation, NodeId, Profile};
+    use crate::grants::__private::Offer;
+    use crate::grants::{Enrolment, Kind, Plan, Signature};
+    use umbel_cluster::protocol::{Incarnation, NodeId, Profile};
 
     use super::*;
 
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn a_suspect_without_shards_is_not_named_as_losing_any() {
         let mut table = Grants::default();
-        let kind = Kind::Entities(umbel_grants::Name::new("e").unwrap(), 1);
+        let kind = Kind::Entities(crate::grants::Name::new("e").unwrap(), 1);
         let signature = Signature { message: "m".into(), fingerprint: 1, shape: String::new() };
         let own = Signature::from(Offer { signature, is_revocable: true });
         let [holder, earlier, taker] = ["holder", "earlier", "taker"].map(|name| {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use umbel_actors::__private::task;
-use umbel_grants::{Electorate, Poll, Refusal, Settings, Step, Voters};
-use umbel_protocol::NodeName;
+use crate::grants::{Electorate, Poll, Refusal, Settings, Step, Voters};
+use umbel_cluster::protocol::NodeName;
 
 use super::{Leader, Log};
 use crate::holding::shared::Shared;

@@ -17,7 +17,7 @@ use std::fmt;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use umbel_grants::__private::Defect;
+use crate::grants::__private::Defect;
 
 pub(crate) use self::comparison::refused;
 pub(crate) use self::expiry::expired;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use umbel_grants::Key;
+use crate::grants::Key;
 
 /// The stall that a shard's second holder may have. It doubles for each further one.
 const SECOND_STALL_MAX: Duration = Duration::from_secs(30);
@@ -46,7 +46,7 @@ impl Stalls {
 
 #[cfg(test)]
 mod tests {
-    use umbel_grants::Name;
+    use crate::grants::Name;
 
     use super::*;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::sleep;
 use umbel_actors::storage::{DirStorage, JournalError, Storage, StorageError};
-use umbel_protocol::NodeName;
+use umbel_cluster::protocol::NodeName;
 
 use crate::error::StartError;
 use crate::holding::shared::Shared;

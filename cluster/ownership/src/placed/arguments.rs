@@ -7,7 +7,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use umbel_actors::codec::{self, DecodeError, EncodeError, Limits, Reader};
-use umbel_grants::ARGUMENT_BYTES_MAX;
+use crate::grants::ARGUMENT_BYTES_MAX;
 
 /// The end of both forms, with their version.
 const BOTH: &[u8] = b"\xffB1";

@@ -11,7 +11,7 @@ use umbel_actors::__private::rendezvous;
 use umbel_actors::codec::{DecodeError, Reader};
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System};
-use umbel_grants::{self as grants, Purpose};
+use crate::grants::{self as grants, Purpose};
 
 use super::{Ownable, arguments};
 use crate::clean_up::on_drop;

@@ -9,8 +9,8 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use umbel_actors::codec::{EncodeError, Reader};
-use umbel_grants::{Kind, Name, Refusal};
-use umbel_protocol::NodeId;
+use crate::grants::{Kind, Name, Refusal};
+use umbel_cluster::protocol::NodeId;
 
 use crate::error::OwnershipError;
 use crate::holding::shared::Shared;

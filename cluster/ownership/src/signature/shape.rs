@@ -8,7 +8,7 @@
 use serde::de::DeserializeOwned;
 use umbel_actors::__private::sampler::Sampler;
 use umbel_actors::supervision::__private::contained;
-use umbel_grants::{SHAPE_BYTES_MAX, SHAPE_CUT};
+use crate::grants::{SHAPE_BYTES_MAX, SHAPE_CUT};
 
 /// Returns the shape of a type. It is cut where it gets too long, or where the type rejects the sample.
 pub(super) fn of<T: DeserializeOwned>() -> String {
@@ -30,7 +30,7 @@ mod tests {
     use std::num::NonZeroU32;
 
     use serde::Deserialize;
-    use umbel_protocol::Text;
+    use umbel_cluster::protocol::Text;
 
     use super::*;
 

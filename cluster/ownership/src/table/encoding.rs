@@ -1,6 +1,6 @@
 //! The stored form of commands and snapshots: a version, and a value in the encoding of messages.
 
-use umbel_grants::{Command, FORMAT_MAX, Grants};
+use crate::grants::{Command, FORMAT_MAX, Grants};
 
 use crate::log::quorum::format::{Unreadable, decode, encode_as};
 

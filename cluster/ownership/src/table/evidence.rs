@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_grants::SessionId;
-use umbel_protocol::{NodeId, NodeName};
+use crate::grants::SessionId;
+use umbel_cluster::protocol::{NodeId, NodeName};
 
 use crate::table::packet::Absence;
 use crate::table::roster::Roster;

@@ -8,9 +8,9 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
-use umbel_grants::__private::{Condition, Defect};
-use umbel_grants::{Name, SessionId};
-use umbel_protocol::{NodeId, NodeName};
+use crate::grants::__private::{Condition, Defect};
+use crate::grants::{Name, SessionId};
+use umbel_cluster::protocol::{NodeId, NodeName};
 
 use crate::log::quorum::format::{decode, encode};
 use crate::log::quorum::{Quorum, Wire};

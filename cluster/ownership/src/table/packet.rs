@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel_grants::__private::{Condition, Defect};
-use umbel_grants::{Kind, Name, Refusal, SessionId};
-use umbel_protocol::NodeName;
+use crate::grants::__private::{Condition, Defect};
+use crate::grants::{Kind, Name, Refusal, SessionId};
+use umbel_cluster::protocol::NodeName;
 
 /// A packet from one node to another, or to itself. Its variant is identified by position.
 #[derive(Debug, Serialize, Deserialize)]
@@ -164,7 +164,7 @@ pub(crate) enum Absence {
     Gone,
 }
 
-/// The time in which one node leads a group. Its number is [`Grants::reign`](umbel_grants::Grants::reign).
+/// The time in which one node leads a group. Its number is [`Grants::reign`](crate::grants::Grants::reign).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct LeaderEpoch {
     /// The id of the group: the time at which it was formed, in microseconds.

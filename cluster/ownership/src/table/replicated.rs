@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use tokio::sync::watch;
-use umbel_grants::{Changed, Grants, Purpose, Refusal};
+use crate::grants::{Changed, Grants, Purpose, Refusal};
 
 use crate::log::quorum::Table;
 use crate::log::quorum::format::encode;

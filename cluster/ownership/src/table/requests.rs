@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
-use umbel_grants::{Command, Refusal};
+use crate::grants::{Command, Refusal};
 
 use crate::clean_up::on_drop;
 use crate::table::encoding::encode_command;

@@ -8,8 +8,8 @@ use std::fmt;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_grants::SESSIONS_MAX;
-use umbel_protocol::{NodeId, NodeName};
+use crate::grants::SESSIONS_MAX;
+use umbel_cluster::protocol::{NodeId, NodeName};
 
 pub(crate) use self::belonging::Leadership;
 use crate::table::packet::{Absence, LeaderEpoch, Path, Status};

@@ -52,7 +52,7 @@ pub(crate) async fn run(links: &Links) {
 mod tests {
     use tracing::subscriber::{NoSubscriber, set_default};
     use umbel_cluster::Extension;
-    use umbel_protocol::{Incarnation, NodeId};
+    use umbel_cluster::protocol::{Incarnation, NodeId};
 
     use super::*;
     use crate::log::quorum::format::encode;

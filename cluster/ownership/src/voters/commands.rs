@@ -5,8 +5,8 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::timeout;
 use umbel_derive::DebugAsDisplay;
-use umbel_grants::Setting;
-use umbel_protocol::NodeName;
+use crate::grants::Setting;
+use umbel_cluster::protocol::NodeName;
 
 use super::{VoterHealth, VoterRole, VoterState, states};
 use crate::holding::shared::Shared;

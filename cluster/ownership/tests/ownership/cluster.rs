@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use umbel_actors::storage::DirStorage;
 use umbel_cluster::{MemoryNetwork, MemoryTransport, Node};
 use umbel_ownership::{Ownership, OwnershipBuilder};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 pub(crate) const VOTERS: [&str; 3] = ["a", "b", "c"];
 

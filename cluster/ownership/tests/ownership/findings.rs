@@ -8,9 +8,9 @@ use tokio::time::sleep;
 use umbel_actors::storage::DirStorage;
 use umbel_actors::{Message, Reply};
 use umbel_cluster::{MemoryNetwork, Node, Observe};
-use umbel_observe::schema::{Answer, Data, Finding, Request};
+use umbel_cluster::observe::schema::{Answer, Data, Finding, Request};
 use umbel_ownership::{Entity, EntityContext, EntityOptions, Ownership};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use crate::actors::{List, Note};
 use crate::cluster::{SECOND, until};

@@ -2,7 +2,7 @@ use futures_util::FutureExt;
 use ractor::Actor;
 use ractor_cluster::NodeServer;
 use tokio::io::DuplexStream;
-use umbel_protocol::Incarnation;
+use umbel_cluster::protocol::Incarnation;
 
 use super::*;
 use crate::closed_listener;

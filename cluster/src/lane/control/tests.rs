@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use umbel_protocol::{
+use crate::protocol::{
     Ended, Entry, EntryKey, Health, Incarnation, Lane, LinkEnd, LinkId, Load, NodeId, Reason,
     RegistryMessage, Topic,
 };

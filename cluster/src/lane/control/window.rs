@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use umbel_protocol::Control;
+use crate::protocol::Control;
 
 use super::ControlMessage;
 use crate::lane::signals;

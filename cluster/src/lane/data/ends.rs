@@ -1,7 +1,7 @@
 //! The frames that wait for other lanes: reports about the end of actors, and messages behind signals.
 
 use umbel_actors::codec;
-use umbel_protocol::Ended;
+use crate::protocol::Ended;
 
 use super::DataLane;
 use crate::lane::frame;

@@ -1,6 +1,6 @@
 //! Updates the health of an actor when it stops or restarts.
 
-use umbel_protocol::{EntryName, Health};
+use crate::protocol::{EntryName, Health};
 
 use super::{EntryKey, State};
 use crate::context::NodeContext;

@@ -1,6 +1,6 @@
 //! The health of a node's actors while its application makes no progress.
 
-use umbel_protocol::{Checkup, Health};
+use crate::protocol::{Checkup, Health};
 
 use super::{CHECKS_PER_ROUND, EntryKey, SLOW_PEER_WAIT_MAX};
 use crate::context::NodeContext;

@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use umbel_protocol::Incarnation;
+use crate::protocol::Incarnation;
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use umbel_protocol::{Control, Topic};
+use crate::protocol::{Control, Topic};
 
 use crate::lane::{ControlMessage, ControlSender, DataLane};
 use crate::peer::Peer;

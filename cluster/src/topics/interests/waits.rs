@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{Notify, oneshot};
-use umbel_protocol::Topic;
+use crate::protocol::Topic;
 
 use super::{Interests, STEP, State};
 

@@ -12,7 +12,7 @@ mod linux {
     use std::time::Duration;
 
     use libc::{IPPROTO_TCP, TCP_INFO, TCP_MAXSEG, c_int, socklen_t};
-    use umbel_observe::__private::TcpReading;
+    use crate::observe::__private::TcpReading;
 
     /// The size of an IPv6 header and a TCP header. TCP's options count as a part of the segment.
     const HEADER_BYTES: u16 = 60;
@@ -80,7 +80,7 @@ mod linux {
 
 #[cfg(not(target_os = "linux"))]
 mod other {
-    use umbel_observe::__private::TcpReading;
+    use crate::observe::__private::TcpReading;
 
     #[derive(Debug)]
     pub(crate) struct Descriptor;

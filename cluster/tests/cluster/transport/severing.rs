@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use umbel_cluster::{Connection, Listener, MemoryNetwork, MemoryTransport, Transport};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 fn node(network: &MemoryNetwork, name: &str) -> MemoryTransport {
     network.transport(Identity::new("shop".parse().unwrap(), name.parse().unwrap()))

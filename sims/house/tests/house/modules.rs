@@ -1,6 +1,6 @@
 //! The modules of the published crates, read from their sources, and the resolution of paths.
 //!
-//! An item is known by the path of its definition, such as `umbel_protocol::identity::NodeId`. All
+//! An item is known by the path of its definition, such as `umbel_cluster::protocol::identity::NodeId`. All
 //! features and targets count as enabled, and tests are left out. Macros are not expanded.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,8 +9,8 @@ const LINES_MAX: usize = 500;
 /// The files that exceed the maximum length, with the reason.
 const LONGER: &[(&str, &str)] = &[
     ("cluster/src/lane/data/tests.rs", "one promise of the lane after the other"),
-    ("cluster/protocol/src/replica/tests.rs", "one rule of the replica after the other"),
-    ("cluster/protocol/src/peers/tests.rs", "one rule of the peers after the other"),
+    ("cluster/src/protocol/replica/tests.rs", "one rule of the replica after the other"),
+    ("cluster/src/protocol/peers/tests.rs", "one rule of the peers after the other"),
     ("sims/house/tests/house/imports/members.rs", "one table, with a row for each crate"),
 ];
 

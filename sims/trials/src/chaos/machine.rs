@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use umbel_harness::Process;
-use umbel_protocol::NodeId;
+use umbel_cluster::protocol::NodeId;
 use umbel_sims::Standing;
 
 use super::bounds::{DROWSY_AFTER, LAST_LINES, TICK};

@@ -18,7 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use umbel_actors::System;
 use umbel_cluster::{CertsError, Node};
 use umbel_harness::node::{attach, credentials, report};
-use umbel_protocol::NodeName;
+use umbel_cluster::protocol::NodeName;
 use umbel_sims::__private::{Record, Recorder, tap};
 use umbel_sims::Standing;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::OptionFuture;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
-use umbel_protocol::Load;
+use umbel_cluster::protocol::Load;
 use umbel_sims::__private::{Chance, Judge, Limits, Record, Recorded, disagreement};
 use umbel_sims::{Fault, Standing};
 

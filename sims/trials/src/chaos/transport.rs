@@ -10,7 +10,7 @@ use umbel_cluster::{
     AddressError, CertificateFault, Connection, Credentials, DialOptions, Listener, Proof,
     TcpTransport, Transport, TransportError,
 };
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 /// TCP with mutual TLS, with one difference: instead of a node's address, it dials the proxy from
 /// *this* node to that one. A node has only one address for all others, so without this a proxy

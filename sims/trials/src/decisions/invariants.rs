@@ -12,7 +12,7 @@ mod stay_members;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use umbel_protocol::{
+use umbel_cluster::protocol::{
     Entry, EntryKey, LinkId, MemberEvent, MemberState, NodeId, NodeName, Registry, RegistryEvent,
 };
 use umbel_sims::Violation;
@@ -151,7 +151,7 @@ pub(crate) fn has_converged(snapshot: &Snapshot<'_>) -> bool {
 
 #[cfg(test)]
 mod fixture {
-    use umbel_protocol::{Incarnation, ReplicaLimits};
+    use umbel_cluster::protocol::{Incarnation, ReplicaLimits};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use umbel_protocol::{Control, Endpoint, Hello, Lane, LinkId, NodeName, Refusal, Welcome};
+use umbel_cluster::protocol::{Control, Endpoint, Hello, Lane, LinkId, NodeName, Refusal, Welcome};
 
 /// An incarnation of a node, by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

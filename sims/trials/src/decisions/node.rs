@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use umbel_protocol::{
+use umbel_cluster::protocol::{
     CodecId, Endpoint, Entry, EntryKey, Identity, LinkId, MemberState, NodeId, NodeName, Peers,
     PeersConfig, Profile, Registry, ReplicaLimits, Terms, VersionRange,
 };
@@ -64,7 +64,7 @@ impl Machine {
         self.lives += 1;
         self.has_power = true;
         // Microseconds, as in production. The number is always higher than the previous one.
-        let incarnation = umbel_protocol::Incarnation(now.as_micros() as u64 + self.lives);
+        let incarnation = umbel_cluster::protocol::Incarnation(now.as_micros() as u64 + self.lives);
         let id = NodeId { name: self.name.clone(), incarnation };
         let peers = Peers::new(self.config.clone(), id.clone());
         let profile = Profile::default().with_endpoint(Some(self.endpoint.clone()));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use umbel_protocol::{PeerState, PeersConfig};
+use umbel_cluster::protocol::{PeerState, PeersConfig};
 use umbel_sims::__private::Chance;
 
 use super::fault::{Fault, Planned};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use umbel_protocol::{Endpoint, LinkId, NodeId, NodeName, PeersConfig, PeersInput, RegistryInput};
+use umbel_cluster::protocol::{Endpoint, LinkId, NodeId, NodeName, PeersConfig, PeersInput, RegistryInput};
 use umbel_sims::__private::{Chance, Trace};
 use umbel_sims::Violation;
 

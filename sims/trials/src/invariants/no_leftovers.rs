@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use umbel_protocol::NodeId;
+use umbel_cluster::protocol::NodeId;
 use umbel_sims::__private::Recorded;
 use umbel_sims::Snapshot;
 

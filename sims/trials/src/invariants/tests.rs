@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use umbel_protocol::{Incarnation, InterestView, NodeId, PeersConfig, RegistryView};
+use umbel_cluster::protocol::{Incarnation, InterestView, NodeId, PeersConfig, RegistryView};
 use umbel_sims::__private::{Invariant, Judge, Limits, Record, Recorded};
 use umbel_sims::Standing;
 

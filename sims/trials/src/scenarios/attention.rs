@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel_cluster::{Node, Observe, StartError};
-use umbel_observe::schema::{Answer, Request};
+use umbel_cluster::observe::schema::{Answer, Request};
 use umbel_sims::{Host, World};
 
 pub(super) const NAME: &str = "attention";

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use umbel_cluster::{Node, Observe};
-use umbel_observe::schema::{Answer, Finding, Request};
+use umbel_cluster::observe::schema::{Answer, Finding, Request};
 use umbel_ownership::Ownership;
 use umbel_sims::{Fault, Faults, Host, Planned, World};
 

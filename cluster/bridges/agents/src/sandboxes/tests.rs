@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use tokio::task::yield_now;
 use umbel_actors::{Strategy, Supervisor};
 use umbel_cluster::MemoryNetwork;
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::agents::until;
 
 use super::*;

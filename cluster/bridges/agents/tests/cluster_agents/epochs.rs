@@ -9,7 +9,7 @@ use umbel_agents::*;
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_cluster_agents::ClusterAgents;
 use umbel_ownership::Ownership;
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::agents::*;
 
 type Stored<'a, T> = BoxFuture<'a, Result<T, StoreError>>;

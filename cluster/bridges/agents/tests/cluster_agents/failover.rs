@@ -10,7 +10,7 @@ use umbel_agents::*;
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_cluster_agents::{ClusterAgents, NodeAnchors};
 use umbel_ownership::Ownership;
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::agents::*;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];

@@ -9,7 +9,7 @@ use umbel_agents::{AgentsBuilder, FileSessions};
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_cluster_agents::ClusterAgents;
 use umbel_ownership::{Entities, Entity, EntityContext, EntityOptions, Ownership};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::agents::*;
 
 /// The request to an agent, as it is on a link.

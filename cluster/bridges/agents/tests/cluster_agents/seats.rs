@@ -5,7 +5,7 @@ use umbel_agents::*;
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_cluster_agents::ClusterAgents;
 use umbel_ownership::Ownership;
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::agents::*;
 
 async fn alone(kind: Agent) -> (ClusterAgents, Place) {

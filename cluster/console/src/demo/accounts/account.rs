@@ -11,7 +11,7 @@ use umbel_database::{Database, DatabaseUrl};
 use umbel_durable::{Durable, Durables, Letter, Options, Turn};
 use umbel_durable_sql::SqlStore;
 use umbel_ownership::Ownership;
-use umbel_protocol::NodeName;
+use umbel_cluster::protocol::NodeName;
 
 use crate::failure::Failure;
 

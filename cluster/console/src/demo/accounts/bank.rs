@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep};
 use umbel_cluster::Node;
 use umbel_database::Database;
 use umbel_durable::Actors;
-use umbel_observe::text::count;
-use umbel_protocol::NodeName;
-use umbel_screens::{Ledger, dollars};
+use umbel_cluster::observe::text::count;
+use umbel_cluster::protocol::NodeName;
+use crate::screens::{Ledger, dollars};
 
 use crate::demo::accounts::account::{self, Account, Book, Order, Transfer};
 use crate::demo::accounts::reading::Reading;

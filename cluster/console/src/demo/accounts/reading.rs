@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tokio::time::Instant;
 use umbel_database::{Database, sqlx};
 use umbel_durable::Durable;
-use umbel_screens::{Ledger, LedgerRow};
+use crate::screens::{Ledger, LedgerRow};
 
 use crate::demo::accounts::account::{Account, Order};
 use crate::failure::Failure;

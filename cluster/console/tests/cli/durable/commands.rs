@@ -15,9 +15,9 @@ use umbel::durable::{Actors, Cursor, Durables};
 use umbel_actors::storage::DirStorage;
 use umbel_actors::{Clock, WallClock};
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Permission};
-use umbel_hosting::Probes;
+use umbel_cluster::hosting::Probes;
 use umbel_ownership::Ownership;
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::{Database, Fault, HOUR, Order};
 use crate::shop::MARKUP;
@@ -315,7 +315,7 @@ fn a_projection_is_current_only_if_a_recent_survey_found_no_old_event() {
     let cases = [(900, 200, "current"), (900, 44_000, "behind"), (24_000, 200, "unknown")];
     std::thread::spawn(move || {
         for (ago, late, _) in cases {
-            let mut answer = <umbel_observe::schema::Answer>::default();
+            let mut answer = <umbel_cluster::observe::schema::Answer>::default();
             let kind = serde_json::json!({
                 "name": "order", "surveyed_ms_ago": ago, "projections": [{"name": "sales", "late_ms": late}],
             });

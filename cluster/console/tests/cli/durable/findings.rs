@@ -8,8 +8,8 @@ use tokio::time::sleep;
 use umbel::System;
 use umbel::durable::{Actors, Cursor, Durables};
 use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
-use umbel_observe::schema::{Answer, Finding, Request};
-use umbel_protocol::Identity;
+use umbel_cluster::observe::schema::{Answer, Finding, Request};
+use umbel_cluster::protocol::Identity;
 use umbel_testkit::clock::Paused;
 
 use super::{Database, Fault, HOUR, Invoice, Order};

@@ -5,7 +5,7 @@ use tokio::runtime::Runtime;
 use umbel::System;
 use umbel::durable::{Durables, Keys, MemoryStore, Which};
 use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::Order;
 use super::commands::HourAgo;

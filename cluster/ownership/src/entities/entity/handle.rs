@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::{AskError, Reply, TellError};
-use umbel_grants::{Key, Name};
+use crate::grants::{Key, Name};
 
 use super::AsyncEntity;
 use crate::entities::gates::Wait;

@@ -7,8 +7,8 @@ use futures_util::StreamExt;
 use futures_util::stream::{FuturesUnordered, poll_fn};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use umbel_grants::Kind;
-use umbel_protocol::NodeName;
+use crate::grants::Kind;
+use umbel_cluster::protocol::NodeName;
 
 use crate::holding::shared::{Shared, State};
 use crate::table::packet::{Lookup, Packet, Path, Report, Stage};

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use umbel_protocol::NodeName;
+use umbel_cluster::protocol::NodeName;
 
 use crate::table::packet::{Report, Stage};
 

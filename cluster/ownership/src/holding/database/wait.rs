@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_grants::Kind;
-use umbel_protocol::NodeName;
+use crate::grants::Kind;
+use umbel_cluster::protocol::NodeName;
 
 use crate::table::packet::{Report, Stage};
 

@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, FuturesUnordered};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
-use umbel_grants::SessionId;
+use crate::grants::SessionId;
 
 use super::{RENEWALS, Terms};
 use crate::holding::shared::{Shared, State};

@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
-use umbel_grants::Grants;
-use umbel_protocol::{NodeId, NodeName};
+use crate::grants::Grants;
+use umbel_cluster::protocol::{NodeId, NodeName};
 
 use super::records::Head;
 use super::sides::{Relation, Side};

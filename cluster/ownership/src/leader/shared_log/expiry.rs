@@ -5,7 +5,7 @@
 use std::future::pending;
 
 use tokio::time::sleep;
-use umbel_grants::{Grants, SessionId};
+use crate::grants::{Grants, SessionId};
 
 use super::HEARTBEAT;
 use super::records::read_table;
@@ -44,8 +44,8 @@ fn proves_end(stored: &Grants, own: &Grants, session: SessionId) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use umbel_grants::{Command, Enrolment};
-    use umbel_protocol::{Incarnation, NodeId, Profile};
+    use crate::grants::{Command, Enrolment};
+    use umbel_cluster::protocol::{Incarnation, NodeId, Profile};
 
     use super::*;
 

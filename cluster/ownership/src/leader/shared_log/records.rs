@@ -9,8 +9,8 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use umbel_grants::Grants;
-use umbel_protocol::NodeId;
+use crate::grants::Grants;
+use umbel_cluster::protocol::NodeId;
 
 use crate::holding::shared::Shared;
 use crate::log::quorum::Table;

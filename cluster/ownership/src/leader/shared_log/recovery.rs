@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use umbel_grants::{Command, Grants};
+use crate::grants::{Command, Grants};
 
 use super::comparison::is_member;
 use super::records::Pen;

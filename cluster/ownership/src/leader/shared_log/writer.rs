@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
-use umbel_grants::SessionId;
+use crate::grants::SessionId;
 
 use super::LogError;
 use super::records::Pen;

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 use umbel_actors::codec::{self, DecodeError, Limits};
-use umbel_grants::FORMAT_MAX;
+use crate::grants::FORMAT_MAX;
 
 use super::group::{Batch, Entry, LogId, Membership, StoredMembership, Vote};
 

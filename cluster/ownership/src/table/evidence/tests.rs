@@ -1,4 +1,4 @@
-use umbel_protocol::Incarnation;
+use umbel_cluster::protocol::Incarnation;
 
 use super::*;
 use crate::table::packet::Absence::{Gone, Silent};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use umbel_actors::System;
 use umbel_actors::storage::DirStorage;
-use umbel_grants::{
+use crate::grants::{
     Command, Ending, Enrolment, Key, Kind, Name, Policy, Restart, SessionId, Setting, Signature,
 };
-use umbel_protocol::{Incarnation, NodeId, Profile, Role};
+use umbel_cluster::protocol::{Incarnation, NodeId, Profile, Role};
 
 use super::*;
 use crate::log::quorum::{Quorum, VoterOptions, Wire};

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
-use umbel_grants::SessionId;
+use crate::grants::SessionId;
 
 use super::*;
 use crate::table::links::Call;

@@ -1,6 +1,6 @@
 //! The leader that a node's shared log has confirmed, and the nodes that have another log.
 
-use umbel_protocol::{NodeId, NodeName};
+use umbel_cluster::protocol::{NodeId, NodeName};
 
 use super::Roster;
 use crate::table::packet::{LeaderEpoch, Path, Status};

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_protocol::{Incarnation, NodeId, NodeName};
+use umbel_cluster::protocol::{Incarnation, NodeId, NodeName};
 
 use super::{Finding, Outage, RELAYS_MAX, Roster, SILENCE_MAX};
 use crate::table::packet::{LeaderEpoch, Path, Status};

@@ -8,7 +8,7 @@ use umbel_actors::simple::ActorResult;
 use umbel_cluster::{Connection, Listener, MemoryTransport, Node, Transport, TransportError};
 use umbel_ownership::entities::{AsyncEntity, EntityError, Parting};
 use umbel_ownership::{EntityContext, EntityOptions, Ownership};
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::wallet::{Bank, Order, Wallet, held_by};
 use crate::cluster::{Cluster, Member, SECOND, VOTERS, until};

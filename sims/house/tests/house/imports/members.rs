@@ -208,7 +208,7 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-protocol",
-        folder: "cluster/protocol",
+        folder: "cluster/src/protocol",
         ours: &["umbel-derive"],
         ours_in_tests: &[],
         // Pure: this crate must not open files, wait, read a clock or draw random numbers by
@@ -217,14 +217,14 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-observe",
-        folder: "cluster/observe",
+        folder: "cluster/src/observe",
         ours: &["umbel-protocol", "umbel-actors"],
         ours_in_tests: &[],
         others: None,
     },
     Member {
         name: "umbel-screens",
-        folder: "cluster/console/screens",
+        folder: "cluster/console/src/screens",
         ours: &["umbel-observe", "umbel-hosting", "umbel-actors", "umbel-config"],
         ours_in_tests: &[],
         others: None,
@@ -245,7 +245,7 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-hosting",
-        folder: "cluster/hosting",
+        folder: "cluster/src/hosting",
         ours: &["umbel-cluster", "umbel-actors", "umbel-derive"],
         ours_in_tests: &[],
         others: None,
@@ -273,7 +273,7 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-grants",
-        folder: "cluster/ownership/grants",
+        folder: "cluster/ownership/src/grants",
         ours: &["umbel-protocol", "umbel-derive"],
         ours_in_tests: &[],
         // Pure, like the protocol.

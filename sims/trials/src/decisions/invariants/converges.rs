@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use umbel_protocol::{MemberState, NodeId};
+use umbel_cluster::protocol::{MemberState, NodeId};
 
 use super::{Findings, Invariant, Snapshot};
 
@@ -51,7 +51,7 @@ pub(super) fn difference(snapshot: &Snapshot<'_>) -> Option<String> {
             return Some(format!("{} knows {known} entries, and there are {offered}", node.id));
         }
         for entry in known {
-            let key = umbel_protocol::EntryKey { name: entry.name, actor: entry.actor };
+            let key = umbel_cluster::protocol::EntryKey { name: entry.name, actor: entry.actor };
             if offered.get(&(&entry.node, &key)) != Some(&&entry.entry) {
                 return Some(format!("{} knows {key:?} of {} otherwise", node.id, entry.node));
             }

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use umbel_protocol::{NodeId, PeersConfig};
+use umbel_cluster::protocol::{NodeId, PeersConfig};
 
 use super::{Findings, Happening, Invariant, Snapshot, View};
 

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use umbel_protocol::NodeId;
+use umbel_cluster::protocol::NodeId;
 
 use super::{Findings, Happening, Invariant, View};
 
@@ -34,7 +34,7 @@ impl Invariant for DownIsFinal {
 mod tests {
     use std::time::Duration;
 
-    use umbel_protocol::{Member, MemberEvent, MemberState, Profile};
+    use umbel_cluster::protocol::{Member, MemberEvent, MemberState, Profile};
 
     use super::super::fixture::{Alone, life};
     use super::*;

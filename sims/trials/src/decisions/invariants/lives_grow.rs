@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use umbel_protocol::{Incarnation, NodeId, NodeName};
+use umbel_cluster::protocol::{Incarnation, NodeId, NodeName};
 
 use super::{Findings, Happening, Invariant, View};
 
@@ -47,7 +47,7 @@ impl Invariant for LivesGrow {
 mod tests {
     use std::time::Duration;
 
-    use umbel_protocol::LinkId;
+    use umbel_cluster::protocol::LinkId;
 
     use super::super::fixture::{Alone, life};
     use super::*;

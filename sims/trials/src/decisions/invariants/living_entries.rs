@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use umbel_protocol::{Entry, EntryKey, NodeId, ReplicaEventKind};
+use umbel_cluster::protocol::{Entry, EntryKey, NodeId, ReplicaEventKind};
 
 use super::{Findings, Happening, Invariant, Snapshot, View};
 

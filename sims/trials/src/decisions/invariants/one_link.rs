@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use umbel_protocol::{LinkId, NodeId, NodeName};
+use umbel_cluster::protocol::{LinkId, NodeId, NodeName};
 
 use super::{Findings, Happening, Invariant, Snapshot, View};
 

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use umbel_protocol::{MemberState, NodeName};
+use umbel_cluster::protocol::{MemberState, NodeName};
 
 use super::{Findings, Happening, Invariant, View};
 

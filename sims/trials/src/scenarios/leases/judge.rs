@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use umbel_grants::{Command, Grants, Key, SessionId};
+use umbel_ownership::grants::{Command, Grants, Key, SessionId};
 use umbel_sims::Violation;
 
 /// Time after the faults within which every row runs: an election, a lease that lapses meanwhile,

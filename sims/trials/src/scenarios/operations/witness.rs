@@ -1,6 +1,6 @@
 //! The view into the ownership of one process.
 
-use umbel_grants::{Command, Grants};
+use umbel_ownership::grants::{Command, Grants};
 use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
 use umbel_sims::Host;

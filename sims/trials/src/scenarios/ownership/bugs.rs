@@ -1,7 +1,7 @@
 //! The bugs that are planted in the leader and on the disks of voters.
 
 use umbel_actors::storage::{Journal, JournalOptions};
-use umbel_grants::{Command, Grants};
+use umbel_ownership::grants::{Command, Grants};
 use umbel_sims::Host;
 
 use super::application::{COUNTERS, Checked, SINGLETON};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use umbel_grants::Command;
+use umbel_ownership::grants::Command;
 use umbel_ownership::__private::quorum::Progress;
 
 /// A distance between two indices that no run reaches by commands.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use umbel_grants::{Command, Grants};
+use umbel_ownership::grants::{Command, Grants};
 use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
 use umbel_sims::Host;

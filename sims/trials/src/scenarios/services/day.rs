@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use umbel_protocol::NodeId;
+use umbel_cluster::protocol::NodeId;
 use umbel_services::ServiceMessage;
 
 use super::Office;

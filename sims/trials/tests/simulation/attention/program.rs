@@ -16,8 +16,8 @@ use umbel_cluster::{
     MemoryNetwork, MemoryTransport, Node, NodeBuilder, Observe, Offer, Permission, Transport,
     TransportError,
 };
-use umbel_observe::schema::{Finding, Request};
-use umbel_protocol::Identity;
+use umbel_cluster::observe::schema::{Finding, Request};
+use umbel_cluster::protocol::Identity;
 
 use super::{SECOND, ask, named, only, watch};
 

@@ -7,7 +7,7 @@ use futures_util::future::{BoxFuture, pending};
 use umbel_cluster::{
     Connection, DialOptions, Listener, MemoryTransport, Node, Transport, TransportError,
 };
-use umbel_protocol::Identity;
+use umbel_cluster::protocol::Identity;
 
 use super::{Job, Pair, transport};
 use crate::attention::{SECOND, named, only, watch};
