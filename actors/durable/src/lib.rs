@@ -51,6 +51,8 @@
 //! - The engine decides by no text of an error. A fact about mail has a field in [`store::Mail`] or in its `meta`.
 
 mod actors;
+#[cfg(feature = "sql")]
+pub mod sql;
 mod buffered;
 mod catch_up;
 mod check;

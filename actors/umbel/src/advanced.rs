@@ -56,7 +56,7 @@ pub mod durable {
     #[doc(inline)]
     pub use umbel_durable::*;
     #[doc(inline)]
-    pub use umbel_durable_sql::*;
+    pub use umbel_durable::sql::*;
 }
 
 /// Methods as messages: the types and traits behind [`#[umbel::actor]`](crate::actor).

@@ -51,7 +51,7 @@ impl AppBuilder {
     /// Reports to the caller that a new state violates a unique index on `umbel_state`, so that a route answers 409 and not 500.
     ///
     /// The caller gets [`NotUnique`](umbel_durable::DurableError::NotUnique).
-    /// [`SqlStore::report_unique_violations`](umbel_durable_sql::SqlStore::report_unique_violations) has the details.
+    /// [`SqlStore::report_unique_violations`](umbel_durable::sql::SqlStore::report_unique_violations) has the details.
     ///
     /// ```
     /// use umbel::App;
@@ -80,7 +80,7 @@ impl Settings {
 pub(crate) struct Data {
     pub(crate) database: Database,
     #[cfg(feature = "durable")]
-    pub(crate) store: umbel_durable_sql::SqlStore,
+    pub(crate) store: umbel_durable::sql::SqlStore,
     /// True if the deployment has no database. This one is then in memory and closed, so that each use fails.
     pub(crate) is_absent: bool,
 }
@@ -109,7 +109,7 @@ impl Data {
             }
             #[cfg(feature = "durable")]
             let store = {
-                let store = umbel_durable_sql::SqlStore::new(database.clone())
+                let store = umbel_durable::sql::SqlStore::new(database.clone())
                     .await
                     .map_err(AppError::start)?;
                 let locked = store.clone();

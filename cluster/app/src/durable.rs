@@ -38,7 +38,7 @@ impl App {
 
     /// Returns the store of the durable actors, which is in the [database](Self::database).
     #[must_use]
-    pub fn store(&self) -> &umbel_durable_sql::SqlStore {
+    pub fn store(&self) -> &umbel_durable::sql::SqlStore {
         &self.0.data.store
     }
 

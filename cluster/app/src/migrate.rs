@@ -83,7 +83,7 @@ struct Modules {
 async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
     // A migration may add an index to a table of the store.
     #[cfg(feature = "durable")]
-    umbel_durable_sql::SqlStore::new(database.clone()).await.map_err(AppError::start)?;
+    umbel_durable::sql::SqlStore::new(database.clone()).await.map_err(AppError::start)?;
     #[cfg(feature = "cluster-agents")]
     umbel_memory::DatabaseSessions::open(database).await.map_err(AppError::start)?;
     #[cfg(feature = "cluster-agents")]

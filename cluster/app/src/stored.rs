@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use umbel_durable::Options;
-use umbel_durable_sql::__private_sql::Subscription;
+use umbel_durable::sql::__private_sql::Subscription;
 use umbel_modules::Registration;
 use umbel_services::Failure;
 

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use umbel_cluster::run_directories;
 use umbel_database::sqlx::Executor;
 use umbel_database::{Database, DatabaseUrl};
-use umbel_durable_sql::{CopyError, CopyOptions, SqlStore};
+use umbel_durable::sql::{CopyError, CopyOptions, SqlStore};
 use umbel_cluster::observe::text::{clean, count, quoted};
 use crate::screens::DurableTool;
 

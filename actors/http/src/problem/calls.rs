@@ -22,7 +22,7 @@ use umbel_database::{AcquireError, OperationError, sqlx};
 #[cfg(feature = "durable")]
 use umbel_durable::StoreError;
 #[cfg(feature = "durable")]
-use umbel_durable_sql::ProjectError;
+use umbel_durable::sql::ProjectError;
 #[cfg(feature = "services")]
 use umbel_services::__private::{class_of_call, class_of_failure};
 #[cfg(feature = "services")]

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use umbel_derive::DebugAsDisplay;
 use umbel_durable::{REQUEST_DEADLINE, StoreError};
-use umbel_durable_sql::__private_sql::{Goal, Standing};
+use umbel_durable::sql::__private_sql::{Goal, Standing};
 
 use crate::app::App;
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tracing::{Instrument, Span};
 use umbel_actors::System;
 use umbel_durable::{self as durable, Durable, Turn};
-use umbel_durable_sql::__private_sql::Subscription;
+use umbel_durable::sql::__private_sql::Subscription;
 use umbel_services::Failure;
 
 use super::delivery::{Delivery, Subscriber};

@@ -3,8 +3,8 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use umbel_durable_sql::__private_sql::{EventPlace, Skip};
-use umbel_durable_sql::SqlStore;
+use umbel_durable::sql::__private_sql::{EventPlace, Skip};
+use umbel_durable::sql::SqlStore;
 use umbel_cluster::observe::text::clean;
 
 use super::{confirm, open};

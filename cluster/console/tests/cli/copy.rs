@@ -1,7 +1,7 @@
 //! `umbel durable copy`.
 
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
-use umbel_durable_sql::SqlStore;
+use umbel_durable::sql::SqlStore;
 use umbel_testkit::postgres::Server;
 
 use crate::support::{run, stderr, stdout, umbel};

@@ -8,7 +8,7 @@ use tokio::runtime::Runtime;
 use umbel::System;
 use umbel::durable::{Durables, Turn};
 use umbel_database::sqlx::{AssertSqlSafe, Executor, Row};
-use umbel_durable_sql::SqlStore;
+use umbel_durable::sql::SqlStore;
 use umbel_testkit::postgres::Server;
 
 use crate::support::{DEADLINE, run, stderr, stdout, umbel, until};

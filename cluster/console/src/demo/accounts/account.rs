@@ -9,7 +9,7 @@ use umbel_cluster::Node;
 use umbel_cluster_durable::StoreLog;
 use umbel_database::{Database, DatabaseUrl};
 use umbel_durable::{Durable, Durables, Letter, Options, Turn};
-use umbel_durable_sql::SqlStore;
+use umbel_durable::sql::SqlStore;
 use umbel_ownership::Ownership;
 use umbel_cluster::protocol::NodeName;
 

@@ -144,7 +144,7 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-durable-sql",
-        folder: "actors/durable/sql",
+        folder: "actors/durable/src/sql",
         ours: &["umbel-durable", "umbel-actors", "umbel-database", "umbel-derive"],
         ours_in_tests: &[],
         others: None,
