@@ -52,7 +52,7 @@ pub struct AgentsBuilder {
     /// The methods that kinds select by name, each with its service.
     methods: Vec<(&'static str, (String, Bind))>,
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
-    sandboxes: Option<umbel_sandboxes::Sandboxes>,
+    sandboxes: Option<umbel_isolation::sandboxes::Sandboxes>,
     places: Vec<(String, Resources)>,
     anchors: Vec<Arc<dyn Anchor>>,
     agents: Vec<Agent>,

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
 use umbel_actors::System;
-use umbel_sandboxes::{SandboxRef, Sandboxes};
+use umbel_isolation::sandboxes::{SandboxRef, Sandboxes};
 
 use self::departure::Commands;
 use self::record::Record;

@@ -26,7 +26,7 @@ pub(crate) struct Setup {
     pub(crate) sources: Vec<Arc<dyn ToolSource>>,
     /// The sandboxes of the tool `run`, if it is among the sources.
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
-    pub(crate) sandboxes: Option<umbel_sandboxes::Sandboxes>,
+    pub(crate) sandboxes: Option<umbel_isolation::sandboxes::Sandboxes>,
     pub(crate) memory: Option<Arc<dyn Recall>>,
     pub(crate) bus: Bus,
 }

@@ -140,7 +140,7 @@ pub trait Register {
     ///
     /// A reload can add templates. Any other change of the options needs an unload.
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
-    fn sandboxes(&mut self, options: umbel_sandboxes::SandboxesOptions) -> &mut Self {
+    fn sandboxes(&mut self, options: umbel_isolation::sandboxes::SandboxesOptions) -> &mut Self {
         self.sandboxes_for_agents(options, &[])
     }
 
@@ -151,7 +151,7 @@ pub trait Register {
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
     fn sandboxes_for_agents(
         &mut self,
-        options: umbel_sandboxes::SandboxesOptions,
+        options: umbel_isolation::sandboxes::SandboxesOptions,
         templates: &[&str],
     ) -> &mut Self {
         self.try_part(|module| crate::sandboxes::register(module, options, templates))
@@ -197,7 +197,7 @@ pub trait Register {
 
     /// Runs untrusted code as a service of this name, with the methods `RunCode` and `ValidateCode`.
     #[cfg(all(feature = "code", target_os = "linux"))]
-    fn code(&mut self, name: &str, options: umbel_code::CodeOptions) -> &mut Self {
+    fn code(&mut self, name: &str, options: umbel_isolation::code::CodeOptions) -> &mut Self {
         self.try_part(|module| crate::code::register(module, name, options))
     }
 }
@@ -345,7 +345,7 @@ impl AppBuilder {
 
     /// Runs untrusted code as a service of this name, with the methods `RunCode` and `ValidateCode`.
     #[cfg(all(feature = "code", target_os = "linux"))]
-    pub fn code(self, name: &str, options: umbel_code::CodeOptions) -> Self {
+    pub fn code(self, name: &str, options: umbel_isolation::code::CodeOptions) -> Self {
         let name = name.to_owned();
         self.with(options, move |module, options| module.code(&name, options))
     }
@@ -354,7 +354,7 @@ impl AppBuilder {
     ///
     /// A reload can add templates. Any other change of the options needs an unload.
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
-    pub fn sandboxes(self, options: umbel_sandboxes::SandboxesOptions) -> Self {
+    pub fn sandboxes(self, options: umbel_isolation::sandboxes::SandboxesOptions) -> Self {
         self.sandboxes_for_agents(options, &[])
     }
 
@@ -365,7 +365,7 @@ impl AppBuilder {
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
     pub fn sandboxes_for_agents(
         self,
-        options: umbel_sandboxes::SandboxesOptions,
+        options: umbel_isolation::sandboxes::SandboxesOptions,
         templates: &[&str],
     ) -> Self {
         let templates = Vec::from_iter(templates.iter().map(ToString::to_string));

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 use umbel_modules::__private::{Part, Rank};
 use umbel_modules::{Failure, ModuleContext, Registration};
-use umbel_sandboxes::__private::{adopt_options, ended};
-use umbel_sandboxes::{Sandboxes, SandboxesOptions};
+use umbel_isolation::sandboxes::__private::{adopt_options, ended};
+use umbel_isolation::sandboxes::{Sandboxes, SandboxesOptions};
 
 use crate::app::App;
 

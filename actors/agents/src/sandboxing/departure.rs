@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
-use umbel_sandboxes::__private::{has_files, has_state_directory};
-use umbel_sandboxes::{SandboxError, SandboxRef, Sandboxes};
+use umbel_isolation::sandboxes::__private::{has_files, has_state_directory};
+use umbel_isolation::sandboxes::{SandboxError, SandboxRef, Sandboxes};
 
 use super::record::{PREFIX, Record};
 use super::request::Refusal;

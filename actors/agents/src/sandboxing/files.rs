@@ -4,8 +4,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use umbel_sandboxes::__private::{export, import};
-use umbel_sandboxes::{SandboxError, SandboxRef, Sandboxes};
+use umbel_isolation::sandboxes::__private::{export, import};
+use umbel_isolation::sandboxes::{SandboxError, SandboxRef, Sandboxes};
 
 use crate::store::{SessionStore, StoreError};
 

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use umbel_sandboxes::{Command, Sandboxes, Template};
+use umbel_isolation::sandboxes::{Command, Sandboxes, Template};
 
 use super::{Sandboxing, parts_of};
 use crate::AgentError;

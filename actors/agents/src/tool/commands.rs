@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use umbel_sandboxes::{
+use umbel_isolation::sandboxes::{
     Bandwidth, Create, Level, Network, SandboxError, SandboxRef, Sandboxes, Template,
 };
 

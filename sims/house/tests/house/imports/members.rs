@@ -173,14 +173,14 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-confine",
-        folder: "actors/isolation/confine",
+        folder: "actors/isolation/src/confine",
         ours: &["umbel-derive"],
         ours_in_tests: &[],
         others: None,
     },
     Member {
         name: "umbel-code",
-        folder: "actors/isolation/code",
+        folder: "actors/isolation/src/code",
         ours: &[
             "umbel-confine",
             "umbel-actors",
@@ -194,7 +194,7 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-sandboxes",
-        folder: "actors/isolation/sandboxes",
+        folder: "actors/isolation/src/sandboxes",
         ours: &["umbel-confine", "umbel-actors", "umbel-derive", "umbel-http", "umbel-secret"],
         ours_in_tests: &["umbel-code"],
         others: None,
