@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use umbel_trail::{Entry, Trail};
+use crate::trail::{Entry, Trail};
 
 use crate::life::RECOVERY;
 use crate::outage::RECOVERY_OF;

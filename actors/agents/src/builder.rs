@@ -11,8 +11,8 @@ use schemars::JsonSchema;
 use umbel_actors::System;
 use umbel_actors::storage::Storage;
 use umbel_services::{Method, Service, ServiceHost, ServiceManager};
-use umbel_trail::__private::SharedTrail;
-use umbel_trail::Anchor;
+use crate::trail::__private::SharedTrail;
+use crate::trail::Anchor;
 
 use crate::agent::Bind;
 use crate::builtin::{self, MORE, NOTE};

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::json;
 use tokio::time::Instant;
-use umbel_trail::__private::digest;
+use crate::trail::__private::digest;
 
 use crate::bus::{Audience, FROM};
 use crate::{AgentError, AgentRef, Prompt, Publication, UNTRUSTED};

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use umbel_services::RequestId;
-use umbel_trail::{Entry, Trail, TrailError};
+use crate::trail::{Entry, Trail, TrailError};
 
 use crate::description::parse;
 use crate::policy::a_day;

@@ -96,7 +96,7 @@ pub enum StartError {
     Invalid(String),
     /// The audit trail cannot be opened.
     #[error(transparent)]
-    Trail(#[from] umbel_trail::TrailError),
+    Trail(#[from] crate::trail::TrailError),
     /// The sessions cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),

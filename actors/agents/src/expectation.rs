@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use umbel_trail::__private::digest;
+use crate::trail::__private::digest;
 
 use crate::description::schema_of;
 use crate::text::clip;

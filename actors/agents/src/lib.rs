@@ -56,6 +56,11 @@
 //   caller are notified. `sandboxing` finds an agent's sandbox on any node.
 
 mod agent;
+#[cfg(feature = "memory")]
+pub mod memory;
+#[cfg(feature = "models")]
+pub mod models;
+pub mod trail;
 mod agents;
 mod approval;
 mod arguments;
@@ -155,13 +160,13 @@ pub use tool::ToolSource;
 pub use tool::{Commands, Risk};
 pub use topic::{Listener, Publisher};
 pub use transcript::Transcript;
-pub use umbel_trail as trail;
+pub use crate::trail as trail;
 
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
     pub use umbel_config::read_text;
-    pub use umbel_trail::__private::digest;
+    pub use crate::trail::__private::digest;
 
     pub use crate::agents::all_approvals;
     pub use crate::attempt::is_single_attempt;

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{ChildSpec, Message};
-use umbel_trail::__private::RESTART_AFTER;
+use crate::trail::__private::RESTART_AFTER;
 
 use crate::runtime::Runtime;
 use crate::{AgentError, AgentRef, Agents, StoreError};

@@ -170,7 +170,7 @@ impl Prompt {
     #[doc(hidden)]
     pub fn identified(self) -> Self {
         if self.id.is_empty() {
-            self.id(umbel_trail::__private::digest::random::<8>())
+            self.id(crate::trail::__private::digest::random::<8>())
         } else {
             self
         }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use umbel_actors::{Address, DeadLetter, DeadLetterReason, SupervisorRef, System};
-use umbel_trail::Trail;
+use crate::trail::Trail;
 
 use crate::enforcer::Enforcer;
 use crate::mail::Mail;

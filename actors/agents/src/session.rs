@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use umbel_services::RequestId;
-use umbel_trail::__private::digest;
-use umbel_trail::Entry;
+use crate::trail::__private::digest;
+use crate::trail::Entry;
 
 pub(crate) use self::change::{Change, StoredAnswer};
 pub(crate) use self::item::{Call, Grant, Item, Started};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::stream::{self, StreamExt};
 use serde_json::{Value, json};
 use umbel_actors::{Overflow, SUBSCRIPTION_CAPACITY};
-use umbel_trail::__private::digest;
+use crate::trail::__private::digest;
 
 use crate::bus::receipt;
 use crate::enforcer::{Case, Judgement};

@@ -17,22 +17,22 @@ pub use crate::advanced::agents::{
 };
 #[cfg(feature = "cedar")]
 #[doc(inline)]
-pub use umbel_cedar as cedar;
+pub use umbel_connectors::cedar as cedar;
 #[cfg(feature = "cluster-agents")]
 #[doc(inline)]
 pub use umbel_cluster_agents as cluster_agents;
 #[cfg(feature = "mcp")]
 #[doc(inline)]
-pub use umbel_mcp as mcp;
+pub use umbel_connectors::mcp as mcp;
 #[cfg(feature = "memory")]
 #[doc(inline)]
-pub use umbel_memory as memory;
+pub use umbel_agents::memory as memory;
 #[cfg(feature = "models")]
 #[doc(inline)]
-pub use umbel_models as models;
+pub use umbel_agents::models as models;
 #[cfg(feature = "providers")]
 #[doc(inline)]
-pub use umbel_providers as providers;
+pub use umbel_connectors::providers as providers;
 #[cfg(feature = "qdrant")]
 #[doc(inline)]
-pub use umbel_qdrant as qdrant;
+pub use umbel_connectors::qdrant as qdrant;

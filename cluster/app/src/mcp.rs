@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
-use umbel_mcp::__private::{Running, start_within};
-use umbel_mcp::{Mcp, McpServer, Pins};
+use umbel_connectors::mcp::__private::{Running, start_within};
+use umbel_connectors::mcp::{Mcp, McpServer, Pins};
 use umbel_modules::__private::{Part, Rank};
 use umbel_modules::{Failure, ModuleContext, Registration};
 

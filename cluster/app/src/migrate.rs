@@ -85,9 +85,9 @@ async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
     #[cfg(feature = "durable")]
     umbel_durable::sql::SqlStore::new(database.clone()).await.map_err(AppError::start)?;
     #[cfg(feature = "cluster-agents")]
-    umbel_memory::DatabaseSessions::open(database).await.map_err(AppError::start)?;
+    umbel_agents::memory::DatabaseSessions::open(database).await.map_err(AppError::start)?;
     #[cfg(feature = "cluster-agents")]
-    umbel_memory::__private::migrate_trails(database).await.map_err(AppError::start)?;
+    umbel_agents::memory::__private::migrate_trails(database).await.map_err(AppError::start)?;
     #[cfg(feature = "ownership")]
     if database.kind() == umbel_database::DatabaseKind::Postgres {
         crate::members::Members::migrate(database).await?;

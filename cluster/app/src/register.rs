@@ -13,7 +13,7 @@ use umbel_cluster::Offer;
 #[cfg(feature = "durable")]
 use umbel_durable::{Durable, Options};
 #[cfg(feature = "mcp")]
-use umbel_mcp::McpServer;
+use umbel_connectors::mcp::McpServer;
 use umbel_modules::{Event, ModuleContext, Registration};
 #[cfg(feature = "ownership")]
 use umbel_ownership::{EntityOptions, Ownable, entities::AsyncEntity};

@@ -6,8 +6,8 @@ use std::sync::{Arc, Once, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use umbel_actors::storage::{DirStorage, Storage};
-use umbel_trail::__private::{SharedTrail, open_shared, tree};
-use umbel_trail::{Entry, FolderAnchor, Trail, TrailOptions};
+use crate::trail::__private::{SharedTrail, open_shared, tree};
+use crate::trail::{Entry, FolderAnchor, Trail, TrailOptions};
 
 use super::AgentsBuilder;
 use crate::bus::Bus;

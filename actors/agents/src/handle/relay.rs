@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use umbel_trail::__private::digest;
+use crate::trail::__private::digest;
 
 use super::AgentRef;
 use crate::AgentError;

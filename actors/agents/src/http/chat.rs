@@ -18,7 +18,7 @@ use axum::{Json, Router};
 use futures_util::FutureExt;
 use serde_json::{Value, json};
 use umbel_http::__private::CancelAtHangUp;
-use umbel_trail::__private::digest;
+use crate::trail::__private::digest;
 
 use self::answer::Failure;
 use self::attempts::Attempts;

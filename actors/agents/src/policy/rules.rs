@@ -280,7 +280,7 @@ impl Policy for Rules {
                 it.test.is_some(),
             )
         });
-        umbel_trail::__private::digest::plain(format!(
+        crate::trail::__private::digest::plain(format!(
             "{}{:?}",
             self.revision,
             Vec::from_iter(rules)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tracing::Span;
-use umbel_trail::Entry;
+use crate::trail::Entry;
 
 use super::work::{Work, guarded, mark_failed, unknown};
 use crate::delegate::Errand;

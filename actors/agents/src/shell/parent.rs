@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, ChildSpec, Message, SpawnOptions};
-use umbel_trail::__private::RESTART_AFTER;
+use crate::trail::__private::RESTART_AFTER;
 
 use super::Shell;
 use crate::mail::Mail;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use umbel_trail::__private::digest;
-use umbel_trail::Entry;
+use crate::trail::__private::digest;
+use crate::trail::Entry;
 
 use super::work::{Work, guarded};
 use crate::mail::{Done, Purpose};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use umbel_actors::simple::Context;
-use umbel_trail::Entry;
+use crate::trail::Entry;
 
 use super::Shell;
 use crate::mail::Request;

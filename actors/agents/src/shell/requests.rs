@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tracing::Span;
-use umbel_trail::Entry;
+use crate::trail::Entry;
 
 use super::work::{INTERRUPTED, Work};
 use crate::bus::receipt;

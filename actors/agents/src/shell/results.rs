@@ -1,8 +1,8 @@
 //! The end of a tool call, and the questions to people about one.
 
 use serde_json::Value;
-use umbel_trail::__private::digest;
-use umbel_trail::Entry;
+use crate::trail::__private::digest;
+use crate::trail::Entry;
 
 use super::work::Work;
 use crate::arguments::read;

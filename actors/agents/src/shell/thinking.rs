@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::Empty;
-use umbel_trail::Entry;
+use crate::trail::Entry;
 
 use super::work::{Work, guarded, mark_failed};
 use crate::arguments::bounded;

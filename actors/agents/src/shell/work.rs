@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use tracing::field::Empty;
 use tracing::{Instrument, Span};
 use umbel_actors::Address;
-use umbel_trail::Entry;
+use crate::trail::Entry;
 
 use crate::enforcer::Consent;
 use crate::feed::{Feed, Progress};

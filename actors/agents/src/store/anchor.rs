@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use umbel_trail::__private::replaced;
-use umbel_trail::{Anchor, Checkpoint, TrailError};
+use crate::trail::__private::replaced;
+use crate::trail::{Anchor, Checkpoint, TrailError};
 
 use super::{SessionLog, SessionStore};
 use crate::BoxFuture;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use umbel_actors::storage::{Journal, JournalOptions, OpenMode, Storage};
-use umbel_trail::__private::digest;
-use umbel_trail::__private::files::{self, path};
+use crate::trail::__private::digest;
+use crate::trail::__private::files::{self, path};
 
 use super::marks::Marks;
 use super::{OpenSession, SessionLog, SessionStore, StoreError};

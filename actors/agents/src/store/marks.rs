@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use umbel_actors::storage::{Storage, StorageError};
-use umbel_trail::__private::files::{self, path};
+use crate::trail::__private::files::{self, path};
 
 use crate::migrate;
 

@@ -13,7 +13,7 @@ use umbel_modules::Failure;
 #[cfg(feature = "cluster-agents")]
 use {
     umbel_agents::__private::with_shared_trail, umbel_agents::trail::__private::SharedTrail,
-    umbel_cluster_agents::__private::Membership, umbel_memory::__private::trail_segments,
+    umbel_cluster_agents::__private::Membership, umbel_agents::memory::__private::trail_segments,
 };
 
 use crate::app::App;
@@ -91,7 +91,7 @@ impl Running {
             if let Some(storage) = &storage {
                 refuse_sessions_in(&**storage).await?;
             }
-            builder = builder.sessions(umbel_memory::DatabaseSessions::open(app.database()).await?);
+            builder = builder.sessions(umbel_agents::memory::DatabaseSessions::open(app.database()).await?);
         }
         builder = match (storage, secret) {
             (Some(storage), _) => builder.storage(storage),

@@ -296,7 +296,7 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-trail",
-        folder: "actors/agents/trail",
+        folder: "actors/agents/src/trail",
         ours: &["umbel-actors", "umbel-derive", "umbel-http", "umbel-secret"],
         ours_in_tests: &[],
         others: None,
@@ -318,21 +318,21 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-models",
-        folder: "actors/agents/models",
+        folder: "actors/agents/src/models",
         ours: &["umbel-agents", "umbel-derive", "umbel-secret", "umbel-supervision"],
         ours_in_tests: &[],
         others: None,
     },
     Member {
         name: "umbel-providers",
-        folder: "actors/agents/providers",
+        folder: "actors/agents/connectors/src/providers",
         ours: &["umbel-agents", "umbel-models"],
         ours_in_tests: &[],
         others: None,
     },
     Member {
         name: "umbel-mcp",
-        folder: "actors/agents/mcp",
+        folder: "actors/agents/connectors/src/mcp",
         ours: &[
             "umbel-agents",
             "umbel-actors",
@@ -346,21 +346,21 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-memory",
-        folder: "actors/agents/memory",
+        folder: "actors/agents/src/memory",
         ours: &["umbel-agents", "umbel-actors", "umbel-database"],
         ours_in_tests: &[],
         others: None,
     },
     Member {
         name: "umbel-qdrant",
-        folder: "actors/agents/qdrant",
+        folder: "actors/agents/connectors/src/qdrant",
         ours: &["umbel-memory", "umbel-agents", "umbel-derive", "umbel-secret"],
         ours_in_tests: &[],
         others: None,
     },
     Member {
         name: "umbel-cedar",
-        folder: "actors/agents/cedar",
+        folder: "actors/agents/connectors/src/cedar",
         ours: &["umbel-agents"],
         ours_in_tests: &[],
         others: None,
