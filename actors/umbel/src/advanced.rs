@@ -36,10 +36,10 @@ pub mod cluster {
     pub use umbel_cluster::*;
     #[cfg(feature = "modules")]
     #[doc(inline)]
-    pub use umbel_cluster_modules::*;
+    pub use umbel_app::modules::cluster::*;
     #[cfg(feature = "services")]
     #[doc(inline)]
-    pub use umbel_cluster_services::*;
+    pub use umbel_bridges::services::*;
 }
 
 /// Actors whose state, messages and reminders commit together, in SQLite or PostgreSQL.
@@ -52,7 +52,7 @@ pub mod durable {
     pub use crate::__private::serve;
     #[cfg(feature = "ownership")]
     #[doc(inline)]
-    pub use umbel_cluster_durable::*;
+    pub use umbel_bridges::durable::*;
     #[doc(inline)]
     pub use umbel_durable::*;
     #[doc(inline)]
@@ -83,7 +83,7 @@ pub use umbel_cluster::hosting as hosting;
 pub use umbel_http as http;
 #[cfg(feature = "modules")]
 #[doc(inline)]
-pub use umbel_modules as modules;
+pub use umbel_app::modules as modules;
 #[cfg(feature = "ownership")]
 #[doc(inline)]
 pub use umbel_ownership as ownership;

@@ -20,7 +20,7 @@ pub use crate::advanced::agents::{
 pub use umbel_connectors::cedar as cedar;
 #[cfg(feature = "cluster-agents")]
 #[doc(inline)]
-pub use umbel_cluster_agents as cluster_agents;
+pub use umbel_bridges::agents as cluster_agents;
 #[cfg(feature = "mcp")]
 #[doc(inline)]
 pub use umbel_connectors::mcp as mcp;

@@ -225,9 +225,9 @@ extern crate self as umbel;
 // These crates are empty until a second feature is on. A manifest cannot make a dependency need two
 // features, so cargo would report them as unused.
 #[cfg(feature = "ownership")]
-use umbel_cluster_durable as _;
+use umbel_bridges::durable as _;
 #[cfg(feature = "cluster")]
-use {umbel_cluster_modules as _, umbel_cluster_services as _};
+use {umbel_app::modules::cluster as _, umbel_bridges::services as _};
 
 #[doc(hidden)]
 pub mod __private;

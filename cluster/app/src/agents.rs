@@ -16,9 +16,9 @@ use umbel_actors::__private::task;
 use umbel_agents::__private::Plan;
 use umbel_agents::{AgentError, AgentRef, Agents, AgentsBuilder};
 #[cfg(feature = "cluster-agents")]
-use umbel_cluster_agents::__private::Membership;
-use umbel_modules::__private::{Part, Rank};
-use umbel_modules::{Failure, ModuleContext, Registration};
+use umbel_bridges::agents::__private::Membership;
+use crate::modules::__private::{Part, Rank};
+use crate::modules::{Failure, ModuleContext, Registration};
 
 use self::running::Running;
 use crate::app::App;
@@ -50,7 +50,7 @@ impl App {
             .runtime()
             .modules()
             .iter()
-            .all(|it| it.state == umbel_modules::ModuleState::Running);
+            .all(|it| it.state == crate::modules::ModuleState::Running);
         if self.system().is_ending() || !is_complete {
             return Err(AgentError::Stopped);
         }

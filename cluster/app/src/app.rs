@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use umbel_actors::__private::Erased;
 use umbel_actors::{ShutdownReport, System};
-use umbel_modules::{Events, Failure, ModuleContext, Runtime};
+use crate::modules::{Events, Failure, ModuleContext, Runtime};
 use umbel_services::ServiceManager;
 
 use crate::error::AppError;

@@ -6,7 +6,7 @@ use std::mem::{replace, take};
 use std::path::Path;
 use std::sync::Arc;
 
-use umbel_modules::{
+use crate::modules::{
     ENVIRONMENT_PREFIX, Failure, Module, Registration, RuntimeBuilder, RuntimeConfig,
 };
 

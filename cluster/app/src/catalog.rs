@@ -20,7 +20,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use umbel_database::Database;
-use umbel_modules::{Failure, ModuleContext, ModuleState, Plan};
+use crate::modules::{Failure, ModuleContext, ModuleState, Plan};
 
 pub use self::check::CheckedChanges;
 pub(crate) use self::entry::Entry;

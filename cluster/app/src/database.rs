@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use umbel_actors::__private::stages::Stage;
 use umbel_database::sqlx::{Executor, Row};
 use umbel_database::{Database, DatabaseUrl};
-use umbel_modules::DatabaseConfig;
+use crate::modules::DatabaseConfig;
 
 use crate::app::App;
 use crate::builder::AppBuilder;
@@ -30,9 +30,9 @@ impl App {
 
     /// Fails if the deployment has no database, and warns if a deploy may lose it. Each part that stores data calls this.
     #[cfg(any(feature = "durable", feature = "cluster-agents"))]
-    pub(crate) fn require_database(&self) -> Result<(), umbel_modules::Failure> {
+    pub(crate) fn require_database(&self) -> Result<(), crate::modules::Failure> {
         if self.0.data.is_absent {
-            return Err(umbel_modules::Failure::new(
+            return Err(crate::modules::Failure::new(
                 "it needs a database, and this cluster has none: set DATABASE_URL",
             ));
         }

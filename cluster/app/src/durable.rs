@@ -11,8 +11,8 @@ use umbel_actors::System;
 use umbel_actors::methods::Interface;
 use umbel_durable::__private::OwnedKind;
 use umbel_durable::{Actors, Durable, Durables, Implements, Options};
-use umbel_modules::__private::Part;
-use umbel_modules::{Failure, ModuleContext, Registration};
+use crate::modules::__private::Part;
+use crate::modules::{Failure, ModuleContext, Registration};
 
 use crate::app::App;
 use crate::catalog::{self, Comparison, Entry};

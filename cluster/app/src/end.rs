@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use umbel_actors::__private::simulation::is_simulated;
 use umbel_actors::__private::task;
-use umbel_modules::Ended;
+use crate::modules::Ended;
 
 use crate::app::App;
 use crate::closing::Closing;

@@ -9,8 +9,8 @@ use axum::response::IntoResponse;
 use axum::routing::Route;
 use serde::de::DeserializeOwned;
 use tower::{Layer, Service};
-use umbel_modules::__private::{SHUTDOWN_DELAY, change_server};
-use umbel_modules::{Failure, HttpConfig, RuntimeBuilder};
+use crate::modules::__private::{SHUTDOWN_DELAY, change_server};
+use crate::modules::{Failure, HttpConfig, RuntimeBuilder};
 
 use crate::app::App;
 use crate::builder::AppBuilder;

@@ -26,6 +26,7 @@
 
 #[cfg(feature = "agents")]
 mod agents;
+pub mod modules;
 mod app;
 mod builder;
 #[cfg(feature = "durable")]

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 use umbel_connectors::mcp::__private::{Running, start_within};
 use umbel_connectors::mcp::{Mcp, McpServer, Pins};
-use umbel_modules::__private::{Part, Rank};
-use umbel_modules::{Failure, ModuleContext, Registration};
+use crate::modules::__private::{Part, Rank};
+use crate::modules::{Failure, ModuleContext, Registration};
 
 use crate::agents::Tools;
 use crate::app::App;

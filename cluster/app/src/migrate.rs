@@ -3,8 +3,8 @@
 use futures_util::future::BoxFuture;
 use umbel_database::__private::{Program, migrate_module};
 use umbel_database::{Database, Migration};
-use umbel_modules::__private::{migrations, program};
-use umbel_modules::Runtime;
+use crate::modules::__private::{migrations, program};
+use crate::modules::Runtime;
 
 use crate::builder::AppBuilder;
 use crate::error::AppError;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use umbel_modules::{Failure, Module, Needs, Registration};
+use crate::modules::{Failure, Module, Needs, Registration};
 
 type Step = Arc<dyn Fn(&mut Registration) -> Result<(), Failure> + Send + Sync>;
 

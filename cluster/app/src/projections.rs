@@ -20,8 +20,8 @@ use umbel_database::sqlx::AnyConnection;
 use umbel_durable::{self as durable, Durable, Page, StoreError};
 use umbel_durable::sql::__private_sql::{Apply, Follower};
 use umbel_durable::sql::{ProjectError, SqlStore};
-use umbel_modules::__private::Part;
-use umbel_modules::Registration;
+use crate::modules::__private::Part;
+use crate::modules::Registration;
 use umbel_services::Failure;
 
 pub use self::handle::CaughtUpError;

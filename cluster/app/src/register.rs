@@ -14,7 +14,7 @@ use umbel_cluster::Offer;
 use umbel_durable::{Durable, Options};
 #[cfg(feature = "mcp")]
 use umbel_connectors::mcp::McpServer;
-use umbel_modules::{Event, ModuleContext, Registration};
+use crate::modules::{Event, ModuleContext, Registration};
 #[cfg(feature = "ownership")]
 use umbel_ownership::{EntityOptions, Ownable, entities::AsyncEntity};
 use umbel_services::{Failure, Service, ServiceHost};

@@ -9,8 +9,8 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::simple::Actor;
 use umbel_actors::{Address, RemoteMessage};
 use umbel_cluster::{Instance, Node, Offer, RegisterError};
-use umbel_modules::__private::{Part, healthy_within, tolerated_child};
-use umbel_modules::{Failure, Registration};
+use crate::modules::__private::{Part, healthy_within, tolerated_child};
+use crate::modules::{Failure, Registration};
 
 use crate::app::App;
 

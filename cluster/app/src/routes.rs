@@ -3,8 +3,8 @@
 use std::any::Any;
 
 use serde::de::DeserializeOwned;
-use umbel_modules::__private::exact_config;
-use umbel_modules::{Failure, ModuleContext, SectionError};
+use crate::modules::__private::exact_config;
+use crate::modules::{Failure, ModuleContext, SectionError};
 
 use crate::app::App;
 use crate::builder::AppBuilder;
@@ -19,7 +19,7 @@ impl AppBuilder {
     /// A program without settings writes `|app, ()|`.
     ///
     /// The start fails if `make` fails, or if a setting is missing, invalid or unknown. Declare a secret as a
-    /// [`Secret`](umbel_modules::Secret), which neither an error nor `Debug` shows, and which must not be empty.
+    /// [`Secret`](crate::modules::Secret), which neither an error nor `Debug` shows, and which must not be empty.
     /// Leave an optional one unset. An unknown key or an empty secret may go unnoticed in an enum, with serde's `flatten`,
     /// and in a section that the program has written into its [`config`](Self::config).
     ///

@@ -7,8 +7,8 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
-use umbel_modules::__private::{Part, Rank};
-use umbel_modules::{Failure, ModuleContext, Registration};
+use crate::modules::__private::{Part, Rank};
+use crate::modules::{Failure, ModuleContext, Registration};
 use umbel_isolation::sandboxes::__private::{adopt_options, ended};
 use umbel_isolation::sandboxes::{Sandboxes, SandboxesOptions};
 

@@ -4,8 +4,8 @@ use std::env::{self, VarError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use umbel_modules::__private::{AppSection, ClusterSection, Mode};
-use umbel_modules::{ConfigFormat, ENVIRONMENT_PREFIX, RuntimeConfig};
+use crate::modules::__private::{AppSection, ClusterSection, Mode};
+use crate::modules::{ConfigFormat, ENVIRONMENT_PREFIX, RuntimeConfig};
 
 use crate::error::AppError;
 
@@ -229,7 +229,7 @@ fn read(
         {
             let url = url.parse().map_err(|why| AppError::Start(format!("DATABASE_URL: {why}")))?;
             if let Some(config) = &mut config {
-                config.database.get_or_insert_with(|| umbel_modules::DatabaseConfig::new(url));
+                config.database.get_or_insert_with(|| crate::modules::DatabaseConfig::new(url));
             }
         }
         implied.push((format!("{ENVIRONMENT_PREFIX}DATABASE__URL"), url));
@@ -241,7 +241,7 @@ fn read(
         let listen = format!("0.0.0.0:{}", port.parse::<u16>().map_err(wrong)?);
         #[cfg(feature = "http")]
         if let Some(config) = &mut config {
-            config.http.get_or_insert_with(|| umbel_modules::HttpConfig::new(&listen));
+            config.http.get_or_insert_with(|| crate::modules::HttpConfig::new(&listen));
         }
         implied.push((format!("{ENVIRONMENT_PREFIX}HTTP__LISTEN"), listen));
     }

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use umbel_actors::__private::Erased;
 use umbel_actors::__private::task;
-use umbel_modules::{Plan, Runtime, RuntimeBuilder, RuntimeOptions};
+use crate::modules::{Plan, Runtime, RuntimeBuilder, RuntimeOptions};
 
 use crate::app::{App, Inner};
 use crate::builder::{AppBuilder, RuntimeChange};
@@ -147,8 +147,8 @@ pub(crate) async fn assemble(
         #[cfg(feature = "durable")]
         let shared_log = |it: umbel_ownership::OwnershipBuilder| {
             it.shared_log(match settings.checked {
-                Some(_) => umbel_cluster_durable::StoreLog::new(umbel_durable::MemoryStore::new()),
-                None => umbel_cluster_durable::StoreLog::new(data.store.clone()),
+                Some(_) => umbel_bridges::durable::StoreLog::new(umbel_durable::MemoryStore::new()),
+                None => umbel_bridges::durable::StoreLog::new(data.store.clone()),
             })
         };
         #[cfg(not(feature = "durable"))]
@@ -244,7 +244,7 @@ async fn start_modules(app: &App, plan: Plan, progress: &Progress) -> Result<(),
         let runs = |name: &str| {
             views
                 .iter()
-                .any(|it| it.name == name && it.state == umbel_modules::ModuleState::Running)
+                .any(|it| it.name == name && it.state == crate::modules::ModuleState::Running)
         };
         order
             .iter()
@@ -273,7 +273,7 @@ fn runtime_of(app: &App) -> RuntimeBuilder {
     }
     #[cfg(feature = "ownership")]
     if !app.is_alone() {
-        runtime = umbel_cluster_modules::OnNode::node(runtime, app.node());
+        runtime = crate::modules::cluster::OnNode::node(runtime, app.node());
     }
     #[cfg(feature = "http")]
     let runtime = crate::http::with_server(runtime, app);

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use umbel_durable::Options;
 use umbel_durable::sql::__private_sql::Subscription;
-use umbel_modules::Registration;
+use crate::modules::Registration;
 use umbel_services::Failure;
 
 pub use self::delivery::Delivery;

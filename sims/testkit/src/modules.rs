@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use umbel_modules::{Event, Failure, Module, ModuleContext, Registration, RuntimeOptions};
+use umbel_app::modules::{Event, Failure, Module, ModuleContext, Registration, RuntimeOptions};
 use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
 
 /// A log of what has happened, in order.

@@ -13,7 +13,7 @@ use umbel_actors::Overflow;
 use umbel_actors::storage::DirStorage;
 use umbel_agents::{Action, Agent, AgentError, Agents, FileSessions, Rules, Script};
 use umbel_cluster::{Authority, IssueOptions, Node};
-use umbel_cluster_agents::ClusterAgents;
+use umbel_bridges::agents::ClusterAgents;
 use umbel_ownership::Ownership;
 use umbel_services::ServiceManager;
 

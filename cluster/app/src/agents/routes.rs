@@ -12,8 +12,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_agents::{AgentError, Agents};
-use umbel_modules::__private::Part;
-use umbel_modules::{Failure, Registration};
+use crate::modules::__private::Part;
+use crate::modules::{Failure, Registration};
 
 use super::Modules;
 use crate::app::App;

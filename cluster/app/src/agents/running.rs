@@ -9,11 +9,11 @@ use tokio::time::Instant;
 use umbel_actors::storage::{DirStorage, Storage, StorageError};
 use umbel_agents::__private::Control;
 use umbel_agents::AgentsBuilder;
-use umbel_modules::Failure;
+use crate::modules::Failure;
 #[cfg(feature = "cluster-agents")]
 use {
     umbel_agents::__private::with_shared_trail, umbel_agents::trail::__private::SharedTrail,
-    umbel_cluster_agents::__private::Membership, umbel_agents::memory::__private::trail_segments,
+    umbel_bridges::agents::__private::Membership, umbel_agents::memory::__private::trail_segments,
 };
 
 use crate::app::App;

@@ -8,8 +8,8 @@ use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 use umbel_database::sqlx::AnyConnection;
 use umbel_database::{Database, DatabaseKind, DatabaseUrl};
-use umbel_modules::__private::register_only;
-use umbel_modules::{DatabaseConfig, Failure};
+use crate::modules::__private::register_only;
+use crate::modules::{DatabaseConfig, Failure};
 
 use super::review::{Program, Review, Stage};
 use super::rows::{self, Rows};

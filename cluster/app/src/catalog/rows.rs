@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use umbel_database::__private::{Statements, begin_long_operation};
 use umbel_database::sqlx::AnyConnection;
 use umbel_database::{AcquireError, Database, DatabaseKind, Transaction};
-use umbel_modules::Failure;
+use crate::modules::Failure;
 use umbel_actors::shapes::shape::word;
 
 use super::entry::{Entry, Name};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use umbel_cluster::{Dns, Node, NodeBuilder, Observe};
 use umbel_cluster::hosting::{CertificateFiles, Host, HostBuilder};
-use umbel_modules::__private::ClusterSection;
+use crate::modules::__private::ClusterSection;
 use umbel_ownership::{Ownership, OwnershipBuilder};
 
 use crate::error::AppError;
@@ -43,7 +43,7 @@ impl Settings {
         if let (real, SimulatedDatabase::Postgres(url)) = (self.config.database.take(), database) {
             let url = url.parse().expect("the simulation's URL is valid");
             let mut config =
-                real.unwrap_or_else(|| umbel_modules::DatabaseConfig::new(Clone::clone(&url)));
+                real.unwrap_or_else(|| crate::modules::DatabaseConfig::new(Clone::clone(&url)));
             config.url = url;
             self.config.database = Some(config);
         }

@@ -12,7 +12,7 @@ use umbel_actors::__private::rendezvous::place;
 use umbel_database::DatabaseKind;
 use umbel_database::sqlx::AnyConnection;
 use umbel_durable::sql::__private_sql::Subscription;
-use umbel_modules::ModuleContext;
+use crate::modules::ModuleContext;
 use umbel_services::Failure;
 
 use crate::app::App;

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 /// its replicas.
 ///
 /// It is stored as JSON, and a subscriber ignores the fields that its type lacks. A broadcast
-/// [`Event`](umbel_modules::Event) has another trait, so the compiler refuses a mix of the two.
+/// [`Event`](crate::modules::Event) has another trait, so the compiler refuses a mix of the two.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is no stored event",
     note = "implement `StoredEvent` for it; a broadcast `Event` goes with `events().publish` and `on_event`"

@@ -11,10 +11,10 @@ use crate::none;
 const FOLDERS: &[&str] = &[
     "actors/agents",
     "actors/durable",
-    "actors/modules",
+    "cluster/app/src/modules",
     "actors/config",
-    "cluster/bridges/agents",
-    "cluster/bridges/durable",
+    "cluster/bridges/src/agents",
+    "cluster/bridges/src/durable",
 ];
 
 /// The top-level modules that each top-level module imports.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, Myself, System};
-use umbel_modules::{Failure, Module, ModuleContext, Registration};
+use umbel_app::modules::{Failure, Module, ModuleContext, Registration};
 use umbel_services::ServiceHost;
 
 use super::{Log, until};

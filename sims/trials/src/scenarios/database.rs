@@ -1,7 +1,7 @@
 //! The database of a scenario: the simulated store, or the world's PostgreSQL if it has one.
 
 use umbel::durable::SqlStore;
-use umbel_cluster_durable::StoreLog;
+use umbel_bridges::durable::StoreLog;
 use umbel_durable::{Durables, Failure, Home};
 use umbel_sims::__private::{TrialHost, TrialStore};
 use umbel_sims::{Host, SimStore};

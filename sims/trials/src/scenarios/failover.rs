@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use umbel_actors::storage::{OpenMode, Storage};
 use umbel_cluster::{Node, StartError};
-use umbel_cluster_durable::OnCluster;
+use umbel_bridges::durable::OnCluster;
 use umbel_durable::store::shard_of;
 use umbel_durable::{Actors, Durable, Failover, Failure, Options};
 use umbel_ownership::__private::record_sessions;

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel_cluster::{Node, StartError};
-use umbel_cluster_durable::{OnCluster, StoreLog};
+use umbel_bridges::durable::{OnCluster, StoreLog};
 use umbel_durable::{Actors, Durable, Durables, Failure, MemoryStore, Store, Turn};
 use umbel_ownership::Ownership;
 use umbel_sims::__private::{Chance, TrialStore, TrialWorld, address};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use umbel_modules::{Event, Module, Registration, Runtime};
+use umbel_app::modules::{Event, Module, Registration, Runtime};
 use umbel_services::{Failure, HandleBatch, Method, Methods, Service, ServiceHost};
 use umbel_sims::Faults;
 

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use umbel::Context;
-use umbel_cluster_durable::StoreLog;
+use umbel_bridges::durable::StoreLog;
 use umbel_ownership::__private::record_sessions;
 use umbel_ownership::Ownership;
 use umbel_sims::{Fault, Host, Plan, World};

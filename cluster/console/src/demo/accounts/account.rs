@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel_cluster::Node;
-use umbel_cluster_durable::StoreLog;
+use umbel_bridges::durable::StoreLog;
 use umbel_database::{Database, DatabaseUrl};
 use umbel_durable::{Durable, Durables, Letter, Options, Turn};
 use umbel_durable::sql::SqlStore;

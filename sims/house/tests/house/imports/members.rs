@@ -158,7 +158,7 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-modules",
-        folder: "actors/modules",
+        folder: "cluster/app/src/modules",
         ours: &[
             "umbel-actors",
             "umbel-config",
@@ -252,21 +252,21 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-cluster-durable",
-        folder: "cluster/bridges/durable",
+        folder: "cluster/bridges/src/durable",
         ours: &["umbel-durable", "umbel-ownership", "umbel-actors"],
         ours_in_tests: &[],
         others: None,
     },
     Member {
         name: "umbel-cluster-services",
-        folder: "cluster/bridges/services",
+        folder: "cluster/bridges/src/services",
         ours: &["umbel-cluster", "umbel-services", "umbel-actors"],
         ours_in_tests: &["umbel-telemetry"],
         others: None,
     },
     Member {
         name: "umbel-cluster-modules",
-        folder: "cluster/bridges/modules",
+        folder: "cluster/app/src/modules/cluster",
         ours: &["umbel-actors", "umbel-cluster", "umbel-cluster-services", "umbel-modules"],
         ours_in_tests: &["umbel-services"],
         others: None,
@@ -367,7 +367,7 @@ pub(super) const TABLE: &[Member] = &[
     },
     Member {
         name: "umbel-cluster-agents",
-        folder: "cluster/bridges/agents",
+        folder: "cluster/bridges/src/agents",
         ours: &["umbel-agents", "umbel-ownership", "umbel-cluster", "umbel-actors", "umbel-derive"],
         ours_in_tests: &["umbel-protocol"],
         others: None,

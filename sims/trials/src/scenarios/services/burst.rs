@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel_modules::{Event, EventOptions, Registration, Runtime, WhenFull};
+use umbel_app::modules::{Event, EventOptions, Registration, Runtime, WhenFull};
 
 use super::Office;
 use crate::mutant::Mutant;

@@ -1,6 +1,6 @@
 //! A module with one service.
 
-use umbel_modules::{Failure, Module, ModuleContext, Registration};
+use umbel_app::modules::{Failure, Module, ModuleContext, Registration};
 use umbel_services::ServiceHost;
 
 use super::clerk::Clerk;

@@ -422,14 +422,14 @@ async fn a_singleton_is_listed_once_with_its_holder() {
 async fn a_module_on_another_node_is_listed_and_reloaded() {
     struct Catalog;
 
-    impl umbel_modules::Module for Catalog {
+    impl umbel_app::modules::Module for Catalog {
         fn name(&self) -> &str {
             "catalog"
         }
     }
 
     let pair = Pair::start().await;
-    let _runtime = umbel_modules::Runtime::builder("shop")
+    let _runtime = umbel_app::modules::Runtime::builder("shop")
         .system(pair.b.system())
         .module(|| Catalog)
         .start()

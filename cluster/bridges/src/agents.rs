@@ -1,0 +1,24 @@
+//! Agents in a cluster.
+//!
+//! With [`ClusterAgents`], each agent lives on one node at a time, and another node continues its turn after a
+//! crash. With [`NodeAnchors`], nodes keep the checkpoints of each other's audit trails.
+
+mod directory;
+mod anchors;
+mod departure;
+mod envelope;
+mod inbox;
+mod replays;
+mod sandboxes;
+mod seat;
+mod seats;
+mod topic;
+
+pub use directory::{ClusterAgent, ClusterAgents, ClusterError};
+pub use anchors::NodeAnchors;
+
+/// Items for the other crates of Umbel. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::agents::directory::Membership;
+}
