@@ -68,12 +68,12 @@ async fn a_database_of_version_3_opens_with_all_its_contents(site: &Site) {
     let parts = match site.file("") {
         Some(_) => [
             "ALTER TABLE umbel_mail ADD COLUMN meta TEXT",
-            include_str!("../../src/migrate/sqlite/3.sql"),
+            include_str!("../../src/sql/migrate/sqlite/3.sql"),
             include_str!("formats/3-sqlite.sql"),
         ],
         None => [
-            include_str!("../../src/migrate/postgres/3.sql"),
-            include_str!("../../src/postgres/functions-3.sql"),
+            include_str!("../../src/sql/migrate/postgres/3.sql"),
+            include_str!("../../src/sql/postgres/functions-3.sql"),
             include_str!("formats/3-postgres.sql"),
         ],
     };

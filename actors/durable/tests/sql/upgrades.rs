@@ -417,7 +417,7 @@ async fn a_read_only_file_opens_only_after_another_process_has_migrated_it(site:
 /// Creates the empty tables of the commit 0ac809c.
 async fn create_older_tables(url: &str) -> Database {
     let owner = database(url).await;
-    let script = include_str!("../../src/migrate/postgres/1.sql");
+    let script = include_str!("../../src/sql/migrate/postgres/1.sql");
     owner.migrate("umbel-durable", &[Migration::new(1, "durable actors", script)]).await.unwrap();
     owner.pool().execute(CHANGES_2).await.unwrap();
     owner

@@ -20,9 +20,9 @@ use crate::screens::place::{self, field};
 use crate::screens::{html, views};
 
 const ASSETS: [(&str, &str, &str); 3] = [
-    ("style.css", "text/css", include_str!("../assets/style.css")),
-    ("live.js", "text/javascript", include_str!("../assets/live.js")),
-    ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
+    ("style.css", "text/css", include_str!("../../assets/style.css")),
+    ("live.js", "text/javascript", include_str!("../../assets/live.js")),
+    ("icon.svg", "image/svg+xml", include_str!("../../assets/icon.svg")),
 ];
 
 /// The options of `umbel dashboard`.

@@ -74,7 +74,7 @@ pub(crate) fn page(screen: &Screen, refresh_ms: u64) -> String {
     };
     let columns: Vec<_> = screen.columns.iter().map(column).filter(|it| !it.is_empty()).collect();
     format!(
-        include_str!("../assets/page.html"),
+        include_str!("../../assets/page.html"),
         title = VIEWS[current].1,
         cluster = escape(&screen.cluster),
         navigation = navigation,

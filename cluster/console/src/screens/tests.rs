@@ -2,7 +2,7 @@ use umbel_cluster::observe::schema::{Answer, Request, Time};
 
 use crate::screens::{html, place, terminal, views};
 
-const ANSWER: &str = include_str!("../../../observe/src/schema/v1.json");
+const ANSWER: &str = include_str!("../../../src/observe/schema/v1.json");
 
 /// Returns each view of an answer as a page, and as the lines of a terminal of a width.
 fn drawn(answer: &str, width: usize) -> Vec<(String, Vec<String>)> {

@@ -231,14 +231,14 @@ fn each_metric_and_rule_is_in_the_manual_and_each_alert_reads_one_that_exists() 
     let read =
         |path| std::fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let [metrics, commands] =
-        ["../../docs/reference/metrics.md", "../../docs/reference/commands.md"].map(read);
+        ["../docs/reference/metrics.md", "../docs/reference/commands.md"].map(read);
     for series in exported(vec![healthy()]) {
         let name = series.split(['{', ' ']).next().unwrap();
         assert!(metrics.contains(&format!("| `{name}` |")), "{name}");
     }
     assert_eq!(rules::NAMES.iter().find(|it| !commands.contains(&format!("| `{it}` |"))), None);
     let (alerts, exported) =
-        (read("../console/deploy/alerts.yaml"), exported(vec![healthy()]).join("\n"));
+        (read("console/deploy/alerts.yaml"), exported(vec![healthy()]).join("\n"));
     let (_, alerts) = alerts.split_once("name: umbel-ownership").unwrap();
     for word in alerts.split(|it: char| !it.is_alphanumeric() && it != '_') {
         let is_other = !word.starts_with("umbel_") || word == "umbel_attention";
