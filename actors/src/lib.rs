@@ -64,7 +64,6 @@
 extern crate self as umbel_actors;
 
 mod address;
-pub mod shapes;
 mod error;
 mod lifecycle;
 pub mod live;
@@ -73,6 +72,7 @@ mod managed;
 mod message;
 pub mod methods;
 mod runtime;
+pub mod shapes;
 pub mod simple;
 mod system;
 pub mod testing;

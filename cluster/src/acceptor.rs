@@ -8,12 +8,12 @@ use tokio::io::AsyncWriteExt;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::task;
 use umbel_actors::{Address, TellError};
-use crate::observe::__private::Mismatch;
-use crate::protocol::{Hello, Lane, Refusal};
 
 use crate::context::NodeContext;
 use crate::coordinator::{Coordinate, Verdict, is_usual};
 use crate::greeting::{self, Admitted, Answer, GreetingError, Path};
+use crate::observe::__private::Mismatch;
+use crate::protocol::{Hello, Lane, Refusal};
 use crate::task::spawn_owned;
 use crate::transport::{ByteStream, Connection, Incoming, Listener, TransportError};
 
@@ -213,9 +213,9 @@ async fn answer(mut stream: Box<dyn ByteStream>, why: Answer) {
 mod tests {
     use umbel_actors::System;
     use umbel_actors::testing::TestProbe;
-    use crate::protocol::{CodecId, Held, Incarnation, LinkId, NodeId, VersionRange};
 
     use super::*;
+    use crate::protocol::{CodecId, Held, Incarnation, LinkId, NodeId, VersionRange};
 
     #[tokio::test(start_paused = true)]
     async fn a_failed_greeting_reaches_a_coordinator_whose_mailbox_is_full() {

@@ -13,8 +13,6 @@ use umbel_actors::__private::task;
 use umbel_actors::ractor::SpawnErr;
 use umbel_actors::{Address, SHUTDOWN_PER_ACTOR, SpawnError, SpawnOptions, System};
 use umbel_derive::DebugAsDisplay;
-use crate::observe::{Observe, Permission};
-use crate::protocol::{IdentityError, NodeName, PeersConfigError, Profile, ProfileError};
 
 use self::addresses::{FREE_PORT, endpoint, only_loopback};
 use crate::acceptor;
@@ -24,6 +22,8 @@ use crate::context::NodeContext;
 use crate::coordinator::{Coordinate, Coordinator};
 use crate::node::Node;
 use crate::observation;
+use crate::observe::{Observe, Permission};
+use crate::protocol::{IdentityError, NodeName, PeersConfigError, Profile, ProfileError};
 use crate::rider::{Rider, RiderError};
 use crate::runtimes::{Threads, run_on};
 use crate::seeds::{self, AnySource, SeedSource};

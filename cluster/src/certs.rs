@@ -11,8 +11,8 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName
 use rustls::server::VerifierBuilderError;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
-use crate::protocol::Identity;
 
+use crate::protocol::Identity;
 use crate::tls::{PeerVerifier, provider};
 
 mod authority;

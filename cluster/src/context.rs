@@ -15,23 +15,23 @@ use umbel_actors::__private::owned::Locator;
 use umbel_actors::codec::CODEC_ID;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
 use umbel_actors::{DeadLetter, System, Traces};
-use crate::observe::__private::Lateness;
-use crate::observe::Observer;
-use crate::protocol::{
-    CodecId, Control, Endpoint, Identity, Incarnation, MemberEvent, MemberState, NodeId, NodeName,
-    Profile, Registry, RegistryEvent, RegistryInput, RegistryOutput, ReplicaError, ReplicaLimits,
-    ReplicaOutput, Terms, Topic, VersionRange,
-};
 
 use crate::config::{Capacities, NodeConfig};
 use crate::extension::{ExtensionName, PacketError};
 use crate::fences::Fences;
 use crate::lane::{ControlMessage, ControlSender, LaneHost, OpenAsks, Publication};
 use crate::members::Members;
+use crate::observe::__private::Lateness;
+use crate::observe::Observer;
 use crate::owner::Owner;
 use crate::peer::Peer;
 use crate::peer_labels::PeerLabels;
 use crate::presence::Rooms;
+use crate::protocol::{
+    CodecId, Control, Endpoint, Identity, Incarnation, MemberEvent, MemberState, NodeId, NodeName,
+    Profile, Registry, RegistryEvent, RegistryInput, RegistryOutput, ReplicaError, ReplicaLimits,
+    ReplicaOutput, Terms, Topic, VersionRange,
+};
 use crate::refusals::Refusals;
 use crate::registry::{CheckedActors, FollowedNames, LostEntries, Watchers};
 use crate::runtimes::Runtimes;

@@ -23,11 +23,6 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, Reply, Timer};
-use crate::observe::__private::Peering;
-use crate::protocol::{
-    Control, Endpoint, Hello, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers, PeersInput,
-    PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
-};
 
 use self::extensions::Extensions;
 use self::link::Link;
@@ -40,6 +35,11 @@ use crate::context::NodeContext;
 use crate::extension::{ExtendError, Registration};
 use crate::greeting::{Admitted, DialError, Dialled};
 use crate::lane::{BulkThread, ControlMessage};
+use crate::observe::__private::Peering;
+use crate::protocol::{
+    Control, Endpoint, Hello, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers, PeersInput,
+    PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
+};
 use crate::registry::RegistryTree;
 use crate::rider::Rider;
 use crate::runtimes::run_on;

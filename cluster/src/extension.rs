@@ -6,9 +6,9 @@ use std::sync::Arc;
 use thiserror::Error;
 use tokio::runtime::Handle;
 use umbel_derive::DebugAsDisplay;
-use crate::protocol::{NodeId, NodeName, Text, TextError};
 
 use crate::context::NodeContext;
+use crate::protocol::{NodeId, NodeName, Text, TextError};
 
 /// Maximum size of a packet, in bytes.
 pub(crate) const PACKET_BYTES_MAX: usize = 32 << 10;

@@ -21,10 +21,6 @@ use umbel_actors::wire::{
     ActorPath, Charge, Deliver, Encode, Imported, Pending, Unanswered, Wire, WireError,
 };
 use umbel_actors::{DeadLetter, Exit, Reply, TraceContext, Watch};
-use crate::protocol::{
-    CodecId, Control, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Peers, PeersConfig,
-    PeersInput, Registry, RegistryInput, ReplicaLimits, Terms,
-};
 
 use crate::certs::CertificateView;
 use crate::certs::CertifiedName;
@@ -32,6 +28,10 @@ use crate::config::NodeConfig;
 use crate::context::PROTOCOL;
 use crate::greeting;
 use crate::lane::{ControlLane, ControlMessage, DataLane, FRAME_BYTES_MAX, LaneHost, Publication};
+use crate::protocol::{
+    CodecId, Control, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Peers, PeersConfig,
+    PeersInput, Registry, RegistryInput, ReplicaLimits, Terms,
+};
 use crate::topics::Audience;
 use crate::transport::ByteStream;
 

@@ -13,13 +13,13 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 use umbel_actors::codec::{self, DecodeError, Limits};
-use crate::protocol::{
-    Endpoint, Held, Hello, Lane, LinkId, NodeId, NodeName, Reason, Refusal, Terms, Welcome,
-};
 
 use self::fallback::SMALL_PACKET_BYTES;
 use crate::context::NodeContext;
 use crate::lane::{FrameError, next_field, skip_field};
+use crate::protocol::{
+    Endpoint, Held, Hello, Lane, LinkId, NodeId, NodeName, Reason, Refusal, Terms, Welcome,
+};
 use crate::transport::{
     ByteStream, Connection, DialOptions, Proof, Sensor, Step, Transport, TransportError,
 };

@@ -78,10 +78,6 @@
 //! - For presence, a node sends only its own members of a room. A peer keeps them only as long as that link lasts.
 
 mod acceptor;
-#[cfg(feature = "hosting")]
-pub mod hosting;
-pub mod observe;
-pub mod protocol;
 mod builder;
 pub mod certs;
 mod config;
@@ -94,14 +90,18 @@ mod frozen;
 #[cfg(feature = "fuzzing")]
 mod fuzzing;
 mod greeting;
+#[cfg(feature = "hosting")]
+pub mod hosting;
 mod lane;
 mod members;
 mod node;
 mod observation;
+pub mod observe;
 mod owner;
 mod peer;
 mod peer_labels;
 mod presence;
+pub mod protocol;
 mod refusals;
 pub mod registry;
 mod rider;
@@ -114,6 +114,14 @@ pub mod topics;
 pub mod transport;
 mod watchdog;
 
+pub use crate::observe::schema::Severity;
+pub use crate::observe::{Observe, Observer, Permission};
+pub use crate::protocol::{
+    ClusterName, Health, HealthConfig, HealthConfigError, Identity, IdentityError, Incarnation,
+    LinkId, Load, Member, MemberEvent, MemberState, MemberView, NodeId, NodeName, PeerState,
+    PeerView, PeersConfig, PeersConfigError, PeersView, Profile, ProfileError, Query, Reason,
+    ReplicaError, SeedView, Text, TextError,
+};
 pub use builder::{NodeBuilder, StartError};
 pub use config::NodeConfig;
 pub use extension::{ExtendError, Extension, ExtensionHandle, PacketError};
@@ -130,14 +138,6 @@ pub use seeds::{Dns, RESOLVE_INTERVAL, SeedSource};
 pub use topics::{
     ClusterForwarding, ClusterSubscription, ClusterTopic, Gap, GapWatch, PublishError, Published,
     TopicError,
-};
-pub use crate::observe::schema::Severity;
-pub use crate::observe::{Observe, Observer, Permission};
-pub use crate::protocol::{
-    ClusterName, Health, HealthConfig, HealthConfigError, Identity, IdentityError, Incarnation,
-    LinkId, Load, Member, MemberEvent, MemberState, MemberView, NodeId, NodeName, PeerState,
-    PeerView, PeersConfig, PeersConfigError, PeersView, Profile, ProfileError, Query, Reason,
-    ReplicaError, SeedView, Text, TextError,
 };
 
 pub use certs::{

@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures_util::Stream;
 use parking_lot::Mutex;
 use umbel_actors::{Overflow, Subscription, Topic};
-use crate::protocol::{MemberEvent, MemberState, NodeId, NodeName};
 
 use crate::context::NodeContext;
 use crate::node::Node;
+use crate::protocol::{MemberEvent, MemberState, NodeId, NodeName};
 
 /// Maximum number of unread changes in a [`MemberWatch`]. When there are more, it returns the
 /// current members instead.

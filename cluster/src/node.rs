@@ -17,7 +17,6 @@ use umbel_actors::__private::task;
 use umbel_actors::{
     Address, AskError, RactorActor, ShutdownReport, SpawnError, SpawnOptions, System,
 };
-use crate::protocol::{InterestView, NodeId, PeersView, RegistryView};
 
 use crate::builder::NodeBuilder;
 use crate::certs::{CertsError, Credentials};
@@ -27,6 +26,7 @@ use crate::coordinator::Coordinate;
 use crate::coordinator::farewell;
 use crate::extension::{ExtendError, Extension, ExtensionHandle};
 use crate::lane::{OpenAsks, Unsent};
+use crate::protocol::{InterestView, NodeId, PeersView, RegistryView};
 use crate::transport::Transport;
 
 /// A member of a cluster: a [`System`] whose actors can reach, and be reached from, the other

@@ -10,15 +10,15 @@ use tokio::runtime::Handle;
 use umbel_actors::__private::inspect::TopicReading;
 use umbel_actors::__private::task;
 use umbel_actors::Address;
-use crate::observe::__private::{Lateness, NodeFacts, ObservedNode, Peering, RefusalReading};
-use crate::observe::{Observe, Observer};
-use crate::protocol::{NodeId, Registry};
 
 use crate::certs::state_directory;
 use crate::context::NodeContext;
 use crate::coordinator::Coordinate;
 use crate::extension::{ExtensionName, PacketError};
 use crate::node::Node;
+use crate::observe::__private::{Lateness, NodeFacts, ObservedNode, Peering, RefusalReading};
+use crate::observe::{Observe, Observer};
+use crate::protocol::{NodeId, Registry};
 
 /// The name under which observers exchange packets.
 pub(crate) const EXTENSION: &str = "umbel.observer";

@@ -8,9 +8,9 @@ use futures_util::future::BoxFuture;
 use umbel_actors::__private::owned::{Locator, Stamp};
 use umbel_actors::ShutdownReport;
 use umbel_actors::wire::{ActorPath, Imported};
-use crate::protocol::{ClusterName, NodeId, Profile};
 
 use crate::node::Node;
+use crate::protocol::{ClusterName, NodeId, Profile};
 
 /// A function that adds the losses since its creation to a report.
 pub type Account = Box<dyn FnOnce(&mut ShutdownReport) + Send>;

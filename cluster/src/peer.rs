@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use umbel_actors::wire::{ActorPath, Encode, Route, RouteError, Wire};
 use umbel_actors::{Exit, System, Watch};
-use crate::protocol::{LinkId, NodeId};
 
 use crate::lane::{ControlSender, DataLane, OpenAsks, Target, Unsent};
+use crate::protocol::{LinkId, NodeId};
 use crate::topics::Stalls;
 
 /// Maximum number of watches that one node may have on another's actors.

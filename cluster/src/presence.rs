@@ -12,11 +12,11 @@ use tokio::time::{Instant, timeout_at};
 use umbel_actors::__private::presence::{Hub, Packet};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::live::Presence;
-use crate::protocol::{NodeId, Reason};
 
 use crate::extension::ExtensionName;
 use crate::lane::{ControlMessage, ControlSender};
 use crate::node::Node;
+use crate::protocol::{NodeId, Reason};
 
 pub(crate) const EXTENSION: &str = Packet::EXTENSION;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_actors::__private::LogThrottle;
+
 use crate::observe::__private::{Mismatch, RefusalReading};
 
 /// Minimum time between two log entries for the same cause.

@@ -17,26 +17,25 @@ use std::time::Duration;
 use thiserror::Error;
 use umbel_actors::{Address, Message, RemoteMessage};
 use umbel_derive::DebugAsDisplay;
-use crate::protocol::{NodeName, ReplicaError, TextError};
-
-use self::health::Registration;
-use crate::context::NodeContext;
-use crate::lane::LaneHost;
-use crate::node::Node;
 
 pub(crate) use self::actor::RegistryTree;
 pub use self::discovery::{Change, Changes, Discovery};
 pub(crate) use self::feed::Watchers;
 pub(crate) use self::followed::FollowedNames;
 pub(crate) use self::health::CheckedActors;
+use self::health::Registration;
 pub use self::health::{CustomCheck, HealthCheck};
 pub use self::instance::Instance;
 pub(crate) use self::lost::LostEntries;
 pub use self::pick::{ByKey, Candidate, LeastLoaded, LocalFirst, Pick, Random, RoundRobin};
+use crate::context::NodeContext;
+use crate::lane::LaneHost;
+use crate::node::Node;
 pub use crate::protocol::{
     Bounded, Detail, Entry, EntryError, EntryName, Health, HealthConfig, HealthConfigError, Load,
     Query, RegisteredView, RegistryView, SchemaName, Tag,
 };
+use crate::protocol::{NodeName, ReplicaError, TextError};
 
 /// Time that [`Node::resolve`] waits for an actor to be registered: the same as the default
 /// deadline of an ask.

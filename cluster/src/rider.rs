@@ -7,8 +7,8 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use umbel_actors::System;
 use umbel_derive::DebugAsDisplay;
-use crate::protocol::{Identity, LinkId, NodeId};
 
+use crate::protocol::{Identity, LinkId, NodeId};
 use crate::transport::ByteStream;
 
 /// A protocol of another library that uses its own lane on a node's links.

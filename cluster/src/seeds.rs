@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use umbel_actors::__private::task;
 use umbel_actors::{Address, Backoff, System};
-use crate::protocol::Endpoint;
 
 use crate::coordinator::Coordinate;
+use crate::protocol::Endpoint;
 use crate::task::spawn_owned;
 
 /// Default interval between two queries of a [`SeedSource`].

@@ -25,8 +25,6 @@ use umbel_actors::codec::EncodeError;
 use umbel_actors::wire::{self, RouteError};
 use umbel_actors::{Address, Delivered, Message, Overflow, RemoteMessage, SUBSCRIPTION_CAPACITY};
 use umbel_derive::DebugAsDisplay;
-pub use crate::protocol::{InterestView, Topic as TopicName, TopicView};
-use crate::protocol::{ReplicaError, TextError};
 
 #[cfg(test)]
 pub(crate) use self::announcer::Subscribed;
@@ -51,6 +49,8 @@ pub use self::subscription::{ClusterForwarding, ClusterSubscription};
 pub use self::tap::Tap;
 use crate::context::NodeContext;
 use crate::node::Node;
+pub use crate::protocol::{InterestView, Topic as TopicName, TopicView};
+use crate::protocol::{ReplicaError, TextError};
 
 /// The default and the maximum of [`NodeBuilder::topics_max`](crate::NodeBuilder::topics_max).
 pub(crate) const TOPICS_DEFAULT: usize = 1 << 21;

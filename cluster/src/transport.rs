@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
-use crate::protocol::Identity;
 
 use crate::certs::{CertsError, Credentials};
+use crate::protocol::Identity;
 use crate::simulation::Simulation;
 
 mod error;
@@ -29,6 +29,7 @@ pub use proof::Proof;
 pub(crate) use renewable::{Renewable, Renewal};
 pub(crate) use sensor::{Sensor, Step};
 pub use tcp::TcpTransport;
+
 pub use crate::protocol::{Endpoint, EndpointError};
 
 /// The network layer of a node: dials other nodes, accepts connections, and authenticates peers.

@@ -15,13 +15,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::task;
 use umbel_actors::Address;
-use crate::observe::__private::Lateness;
 
 use self::blocking::Blocking;
 use self::lag::{INTERVAL, Lag, Sample};
 use crate::context::NodeContext;
 use crate::coordinator::Coordinate;
 use crate::node::Node;
+use crate::observe::__private::Lateness;
 
 /// The name in logs and metrics for code that belongs to no actor.
 const OTHER_TASKS: &str = "other tasks";

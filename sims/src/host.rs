@@ -13,8 +13,8 @@ use tokio::runtime::Handle;
 use umbel_actors::storage::Storage;
 use umbel_actors::{Buggify, Clock, ShutdownReport, System};
 use umbel_cluster::__private::Simulation;
-use umbel_cluster::{Node, NodeBuilder, NodeConfig};
 use umbel_cluster::protocol::{Identity, NodeName};
+use umbel_cluster::{Node, NodeBuilder, NodeConfig};
 
 pub use self::trials::TrialHost;
 use crate::disk::SimStorage;

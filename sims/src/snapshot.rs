@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use umbel_durable::Durable;
 use umbel_cluster::protocol::NodeId;
+use umbel_durable::Durable;
 
 use crate::plan::Plan;
 use crate::shared::Shared;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel_cluster::{Node, Unsent};
 use umbel_cluster::protocol::{EntryName, InterestView, MemberEvent, NodeId, RegistryView};
+use umbel_cluster::{Node, Unsent};
 
 /// The state of one node at one moment, as the node itself sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Records a node's membership events.
 
-use umbel_cluster::{MemberChange, Node};
 use umbel_cluster::protocol::MemberState;
+use umbel_cluster::{MemberChange, Node};
 
 use crate::bug::Bug;
 use crate::record::{Record, Recorder};

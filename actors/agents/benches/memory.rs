@@ -13,11 +13,11 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
+use umbel_agents::memory::__private::{Vectors, quantize};
+use umbel_agents::memory::Memory;
 use umbel_agents::*;
 use umbel_database::Database;
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
-use umbel_agents::memory::__private::{Vectors, quantize};
-use umbel_agents::memory::Memory;
 use umbel_testkit::agents::bench::{Done, Stage, first_texts, measure, run_parts, show, size};
 use umbel_testkit::agents::needed;
 

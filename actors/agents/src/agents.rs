@@ -7,11 +7,11 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use crate::trail::{Entry, Trail};
 
 use crate::life::RECOVERY;
 use crate::outage::RECOVERY_OF;
 use crate::runtime::Runtime;
+use crate::trail::{Entry, Trail};
 use crate::turn::delegate_of;
 use crate::{
     AgentError, AgentRef, ApprovalRequest, Approver, Policy, PolicyError, StoreError, Verdict,

@@ -11,8 +11,6 @@ use schemars::JsonSchema;
 use umbel_actors::System;
 use umbel_actors::storage::Storage;
 use umbel_services::{Method, Service, ServiceHost, ServiceManager};
-use crate::trail::__private::SharedTrail;
-use crate::trail::Anchor;
 
 use crate::agent::Bind;
 use crate::builtin::{self, MORE, NOTE};
@@ -22,6 +20,8 @@ use crate::router::Router;
 use crate::sealing::Sealing;
 use crate::text::matches;
 use crate::tool::MethodTool;
+use crate::trail::__private::SharedTrail;
+use crate::trail::Anchor;
 use crate::{
     Action, Agent, Agents, AgentsConfig, Budget, Labels, Model, Policy, PolicyError, Recall,
     Resources, Rules, SessionStore, StartError, ToolSource,

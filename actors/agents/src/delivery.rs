@@ -3,9 +3,9 @@
 use futures_util::future::join_all;
 use serde_json::json;
 use tokio::time::Instant;
-use crate::trail::__private::digest;
 
 use crate::bus::{Audience, FROM};
+use crate::trail::__private::digest;
 use crate::{AgentError, AgentRef, Prompt, Publication, UNTRUSTED};
 
 impl Prompt {

@@ -9,7 +9,6 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use umbel_services::RequestId;
-use crate::trail::{Entry, Trail, TrailError};
 
 use crate::description::parse;
 use crate::policy::a_day;
@@ -17,6 +16,7 @@ use crate::session::{Grant, Session};
 use crate::spelling::{self, Spelling};
 use crate::tally::{Limits, Tally};
 use crate::text::clip;
+use crate::trail::{Entry, Trail, TrailError};
 use crate::{
     Condition, Decision, Labels, PRIVATE, Policy, PolicyRequest, Tool, ToolError, UNTRUSTED,
 };

@@ -3,10 +3,10 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use crate::trail::__private::digest;
 
 use crate::description::schema_of;
 use crate::text::clip;
+use crate::trail::__private::digest;
 use crate::{AgentError, End, Outcome, Prompt, ToolChoice};
 
 const CORRECTIONS_MAX: u8 = 2;

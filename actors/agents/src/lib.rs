@@ -56,11 +56,6 @@
 //   caller are notified. `sandboxing` finds an agent's sandbox on any node.
 
 mod agent;
-#[cfg(feature = "memory")]
-pub mod memory;
-#[cfg(feature = "models")]
-pub mod models;
-pub mod trail;
 mod agents;
 mod approval;
 mod arguments;
@@ -89,8 +84,12 @@ mod kind;
 mod life;
 mod mail;
 mod maintenance;
+#[cfg(feature = "memory")]
+pub mod memory;
 mod migrate;
 pub mod model;
+#[cfg(feature = "models")]
+pub mod models;
 mod outage;
 mod outcome;
 mod output;
@@ -117,10 +116,12 @@ mod tally;
 mod text;
 pub mod tool;
 mod topic;
+pub mod trail;
 mod transcript;
 mod turn;
 mod window;
 
+pub use crate::trail;
 pub use agent::{Agent, OnUnknown};
 pub use agents::Agents;
 pub use approval::{ApprovalRequest, Approver, Verdict};
@@ -160,13 +161,12 @@ pub use tool::ToolSource;
 pub use tool::{Commands, Risk};
 pub use topic::{Listener, Publisher};
 pub use transcript::Transcript;
-pub use crate::trail as trail;
 
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use umbel_config::read_text;
     pub use crate::trail::__private::digest;
+    pub use umbel_config::read_text;
 
     pub use crate::agents::all_approvals;
     pub use crate::attempt::is_single_attempt;

@@ -8,9 +8,9 @@ use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{ChildSpec, Message};
-use crate::trail::__private::RESTART_AFTER;
 
 use crate::runtime::Runtime;
+use crate::trail::__private::RESTART_AFTER;
 use crate::{AgentError, AgentRef, Agents, StoreError};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use umbel_actors::{Address, DeadLetter, DeadLetterReason, SupervisorRef, System};
-use crate::trail::Trail;
 
 use crate::enforcer::Enforcer;
 use crate::mail::Mail;
 use crate::router::Router;
 use crate::setup::Setup;
+use crate::trail::Trail;
 use crate::{AgentError, BoxFuture, Grant, PolicyError, SessionStore, State, Status};
 
 pub(crate) struct Runtime {

@@ -14,8 +14,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use umbel_services::RequestId;
-use crate::trail::__private::digest;
-use crate::trail::Entry;
 
 pub(crate) use self::change::{Change, StoredAnswer};
 pub(crate) use self::item::{Call, Grant, Item, Started};
@@ -23,6 +21,8 @@ pub(crate) use self::unanswered::Omission;
 use self::unanswered::Unanswered;
 use crate::budget::Cost;
 use crate::text::clip;
+use crate::trail::__private::digest;
+use crate::trail::Entry;
 use crate::{
     ApprovalRequest, Budget, CachedTokens, End, Labels, Outcome, Prompt, Recalled, Spent, ToolCall,
     ToolError, Usage, migrate,

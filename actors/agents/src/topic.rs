@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use futures_util::stream::{self, StreamExt};
 use serde_json::{Value, json};
 use umbel_actors::{Overflow, SUBSCRIPTION_CAPACITY};
-use crate::trail::__private::digest;
 
 use crate::bus::receipt;
 use crate::enforcer::{Case, Judgement};
 use crate::router::Publications;
 use crate::session::Session;
+use crate::trail::__private::digest;
 use crate::{Action, AgentError, AgentRef, Labels, PolicyRequest, Prompt, Publication};
 
 const TEXT_BYTES_MAX: usize = 64 << 10;

@@ -18,6 +18,7 @@ mod checkpoint;
 pub mod digest;
 mod error;
 mod files;
+mod handle;
 #[cfg(feature = "http")]
 mod http;
 mod reader;
@@ -25,28 +26,27 @@ mod record;
 mod report;
 mod segment;
 mod shared;
-mod handle;
 mod writer;
 
 pub use anchor::{Anchor, FolderAnchor, Witness};
 pub use checkpoint::Checkpoint;
 pub use error::TrailError;
+pub use handle::{Trail, TrailOptions, TrailStatus};
 #[cfg(feature = "http")]
 pub use http::UrlAnchor;
 pub use reader::{Reader, Verified};
 pub use record::{Entry, Query, Record};
 pub use report::{Finding, Findings, Report};
-pub use handle::{Trail, TrailOptions, TrailStatus};
 
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::trail::digest;
     pub use crate::trail::error::replaced;
-    pub use crate::trail::segment::SharedSegments;
-    pub use crate::trail::shared::SharedTrail;
     pub use crate::trail::handle::open_shared;
     pub use crate::trail::handle::task::{RESTART_AFTER, tree};
+    pub use crate::trail::segment::SharedSegments;
+    pub use crate::trail::shared::SharedTrail;
     pub mod files {
         pub use crate::trail::files::*;
     }

@@ -31,12 +31,12 @@
 //! - No error repeats a value of the configuration, because that value may be a secret in the wrong place.
 
 mod duration;
-pub mod secret;
 mod environment;
 mod error;
 mod place;
 mod reader;
 mod sage;
+pub mod secret;
 mod text;
 mod toml;
 mod tree;

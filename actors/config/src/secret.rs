@@ -18,12 +18,12 @@
 //! This is a separate crate with few dependencies, because the crates for HTTP, for databases and
 //! for clusters all need secrets and have nothing else in common.
 
-mod pem;
 mod hidden;
+mod pem;
 mod text;
 mod value;
 
-pub use pem::{Pem, PemError};
 pub use hidden::{SECRET, Secret};
+pub use pem::{Pem, PemError};
 pub use text::decode_text;
 pub use value::{if_name, without_value};

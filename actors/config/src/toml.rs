@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
-use crate::secret::{if_name, without_value};
 
 use crate::error::ConfigError;
 use crate::place::Place;
+use crate::secret::{if_name, without_value};
 use crate::text::cause;
 use crate::tree::{Table, Tree, Value};
 

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag, options};
-use crate::secret::{if_name, without_value};
 
 use crate::error::ConfigError;
 use crate::place::Place;
+use crate::secret::{if_name, without_value};
 use crate::text::cause;
 use crate::tree::{Table, Tree, Value};
 

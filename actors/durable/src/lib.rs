@@ -51,8 +51,6 @@
 //! - The engine decides by no text of an error. A fact about mail has a field in [`store::Mail`] or in its `meta`.
 
 mod actors;
-#[cfg(feature = "sql")]
-pub mod sql;
 mod buffered;
 mod catch_up;
 mod check;
@@ -85,6 +83,8 @@ mod request;
 mod rows;
 mod runner;
 mod shared;
+#[cfg(feature = "sql")]
+pub mod sql;
 mod stage;
 pub mod store;
 mod survey;

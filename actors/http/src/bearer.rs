@@ -6,8 +6,8 @@ use axum::response::{IntoResponse, Response};
 use futures_util::future::{Either, Ready, ready};
 use thiserror::Error;
 use tower::{Layer, Service};
-use umbel_derive::DebugAsDisplay;
 use umbel_config::secret::Secret;
+use umbel_derive::DebugAsDisplay;
 
 use crate::problem::Problem;
 

@@ -22,7 +22,9 @@ mod linux {
     use std::time::Duration;
 
     use umbel_actors::System;
-    use umbel_isolation::sandboxes::{Command, SandboxError, Sandboxes, SandboxesOptions, Template};
+    use umbel_isolation::sandboxes::{
+        Command, SandboxError, Sandboxes, SandboxesOptions, Template,
+    };
 
     const LEVELS: [(&str, &str); 5] = [
         ("process", ""),

@@ -34,7 +34,6 @@
 // Invariant: the application bounds all that it reads from a worker.
 
 mod backend;
-mod runner;
 mod error;
 mod files;
 mod format;
@@ -44,10 +43,11 @@ mod language;
 mod options;
 mod pool;
 mod run;
+mod runner;
 mod service;
 mod worker;
 
-pub use runner::Code;
+pub use crate::confine::{HostOptions, Isolation, IsolationLayers, StartError as IsolationError};
 pub use error::{RunError, SyntaxError};
 pub use files::Files;
 #[cfg(feature = "http")]
@@ -55,7 +55,7 @@ pub use http::{ServeError, ServeOptions};
 pub use language::Language;
 pub use options::{CODE_BYTES_MAX, CodeOptions, Limits};
 pub use run::{Done, Ended, Output, Run, Streams};
+pub use runner::Code;
 pub use service::{RunCode, ValidateCode};
-pub use crate::confine::{HostOptions, Isolation, IsolationLayers, StartError as IsolationError};
 pub use umbel_config::secret::Secret;
 pub use worker::enter;

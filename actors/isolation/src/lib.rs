@@ -5,8 +5,8 @@
 
 #![cfg(target_os = "linux")]
 
+#[cfg(feature = "code")]
+pub mod code;
 pub mod confine;
 #[cfg(feature = "sandboxes")]
 pub mod sandboxes;
-#[cfg(feature = "code")]
-pub mod code;

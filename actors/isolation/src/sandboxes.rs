@@ -51,6 +51,7 @@ mod channel;
 mod check;
 mod command;
 mod create;
+mod entrance;
 mod error;
 mod files;
 #[cfg(feature = "http")]
@@ -66,7 +67,6 @@ mod pool;
 mod port;
 mod restart;
 mod sandbox;
-mod entrance;
 mod schedule;
 mod store;
 mod table;
@@ -74,11 +74,13 @@ mod template;
 mod transfer;
 mod view;
 
+pub use crate::confine::{HostOptions, Isolation, IsolationLayers, StartError as IsolationError};
 pub use audit::{AuditQuery, AuditRecord};
 pub use bandwidth::Bandwidth;
 pub use check::HostCheck;
 pub use command::{Command, Done, Exit};
 pub use create::Create;
+pub use entrance::Sandboxes;
 pub use error::SandboxError;
 pub use files::{DoneWithFiles, Download, FileEntry, FileKind};
 pub use init::enter;
@@ -89,10 +91,8 @@ pub use options::{SandboxesOptions, Tools};
 pub use pool::{PoolOptions, PoolView};
 pub use port::Connection;
 pub use sandbox::{Keep, SandboxRef, State};
-pub use entrance::Sandboxes;
 pub use schedule::Schedule;
 pub use template::{Resources, Template, Templates};
-pub use crate::confine::{HostOptions, Isolation, IsolationLayers, StartError as IsolationError};
 pub use view::SandboxView;
 
 /// Items for the other crates of Umbel. They may change in any release.

@@ -12,8 +12,8 @@ use serde::de::{
     Visitor,
 };
 use serde::forward_to_deserialize_any;
-use crate::__private::sampler::Sampler;
 
+use crate::__private::sampler::Sampler;
 use crate::shapes::required::{self, Refusal};
 use crate::shapes::shape::{NULL, OPAQUE};
 

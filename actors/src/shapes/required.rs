@@ -6,6 +6,7 @@ use std::fmt;
 
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{self, DeserializeSeed, MapAccess, Visitor};
+
 use crate::__private::sampler::Sampler;
 
 /// The reason why a struct has refused its fields.

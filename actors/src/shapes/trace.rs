@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::de::DeserializeOwned;
+
 use crate::Reply;
+use crate::shapes::probe::{Kind, Part, Probe, Search, Step};
+use crate::shapes::shape::{BUILTINS, Member, OPAQUE, Shape, Type, word};
 use crate::wire::{
     self, ActorPath, Answers, Deliver, Encode, Imported, Pending, Unanswered, Wire, WireError,
 };
-
-use crate::shapes::probe::{Kind, Part, Probe, Search, Step};
-use crate::shapes::shape::{BUILTINS, Member, OPAQUE, Shape, Type, word};
 
 /// The number that the probe gives to a `u64`. No sample has it.
 pub(crate) const PROBED: u64 = 2;

@@ -32,14 +32,14 @@ pub mod actors {
 /// Nodes, their registry and topics.
 #[cfg(feature = "cluster")]
 pub mod cluster {
-    #[doc(inline)]
-    pub use umbel_cluster::*;
     #[cfg(feature = "modules")]
     #[doc(inline)]
     pub use umbel_app::modules::cluster::*;
     #[cfg(feature = "services")]
     #[doc(inline)]
     pub use umbel_bridges::services::*;
+    #[doc(inline)]
+    pub use umbel_cluster::*;
 }
 
 /// Actors whose state, messages and reminders commit together, in SQLite or PostgreSQL.
@@ -54,9 +54,9 @@ pub mod durable {
     #[doc(inline)]
     pub use umbel_bridges::durable::*;
     #[doc(inline)]
-    pub use umbel_durable::*;
-    #[doc(inline)]
     pub use umbel_durable::sql::*;
+    #[doc(inline)]
+    pub use umbel_durable::*;
 }
 
 /// Methods as messages: the types and traits behind [`#[umbel::actor]`](crate::actor).
@@ -72,18 +72,18 @@ pub mod methods {
 #[cfg(feature = "agents")]
 #[doc(inline)]
 pub use umbel_agents as agents;
+#[cfg(feature = "modules")]
+#[doc(inline)]
+pub use umbel_app::modules;
+#[cfg(feature = "hosting")]
+#[doc(inline)]
+pub use umbel_cluster::hosting;
 #[cfg(feature = "database")]
 #[doc(inline)]
 pub use umbel_database as database;
-#[cfg(feature = "hosting")]
-#[doc(inline)]
-pub use umbel_cluster::hosting as hosting;
 #[cfg(feature = "http")]
 #[doc(inline)]
 pub use umbel_http as http;
-#[cfg(feature = "modules")]
-#[doc(inline)]
-pub use umbel_app::modules as modules;
 #[cfg(feature = "ownership")]
 #[doc(inline)]
 pub use umbel_ownership as ownership;

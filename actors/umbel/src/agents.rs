@@ -15,24 +15,24 @@ pub use crate::advanced::agents::{
     Action, Agent, AgentError, AgentRef, AgentsBuilder, Approver, Attachment, Budget, ChatMessage,
     Condition, Event, Outcome, Prompt, Rules, Script, Turn,
 };
-#[cfg(feature = "cedar")]
+#[cfg(feature = "memory")]
 #[doc(inline)]
-pub use umbel_connectors::cedar as cedar;
+pub use umbel_agents::memory;
+#[cfg(feature = "models")]
+#[doc(inline)]
+pub use umbel_agents::models;
 #[cfg(feature = "cluster-agents")]
 #[doc(inline)]
 pub use umbel_bridges::agents as cluster_agents;
+#[cfg(feature = "cedar")]
+#[doc(inline)]
+pub use umbel_connectors::cedar;
 #[cfg(feature = "mcp")]
 #[doc(inline)]
-pub use umbel_connectors::mcp as mcp;
-#[cfg(feature = "memory")]
-#[doc(inline)]
-pub use umbel_agents::memory as memory;
-#[cfg(feature = "models")]
-#[doc(inline)]
-pub use umbel_agents::models as models;
+pub use umbel_connectors::mcp;
 #[cfg(feature = "providers")]
 #[doc(inline)]
-pub use umbel_connectors::providers as providers;
+pub use umbel_connectors::providers;
 #[cfg(feature = "qdrant")]
 #[doc(inline)]
-pub use umbel_connectors::qdrant as qdrant;
+pub use umbel_connectors::qdrant;

@@ -271,10 +271,10 @@ pub use umbel_actors::live;
 pub use umbel_app as app;
 #[cfg(feature = "code")]
 #[doc(inline)]
-pub use umbel_isolation::code as code;
+pub use umbel_isolation::code;
 #[cfg(feature = "sandboxes")]
 #[doc(inline)]
-pub use umbel_isolation::sandboxes as sandboxes;
+pub use umbel_isolation::sandboxes;
 
 // Short paths of names that `advanced` and `agents` document.
 #[doc(hidden)]

@@ -17,11 +17,11 @@ use umbel_agents::__private::Plan;
 use umbel_agents::{AgentError, AgentRef, Agents, AgentsBuilder};
 #[cfg(feature = "cluster-agents")]
 use umbel_bridges::agents::__private::Membership;
-use crate::modules::__private::{Part, Rank};
-use crate::modules::{Failure, ModuleContext, Registration};
 
 use self::running::Running;
 use crate::app::App;
+use crate::modules::__private::{Part, Rank};
+use crate::modules::{Failure, ModuleContext, Registration};
 
 impl App {
     /// Returns the agent of a kind for a key, on whichever node it lives. This node must run the kind's module.

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use umbel_actors::__private::Erased;
 use umbel_actors::{ShutdownReport, System};
-use crate::modules::{Events, Failure, ModuleContext, Runtime};
 use umbel_services::ServiceManager;
 
 use crate::error::AppError;
+use crate::modules::{Events, Failure, ModuleContext, Runtime};
 use crate::process::Process;
 use crate::settings::{Deployment, Settings};
 

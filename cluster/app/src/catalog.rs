@@ -20,7 +20,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use umbel_database::Database;
-use crate::modules::{Failure, ModuleContext, ModuleState, Plan};
 
 pub use self::check::CheckedChanges;
 pub(crate) use self::entry::Entry;
@@ -29,6 +28,7 @@ use self::review::{Program, Review, Stage};
 use self::rows::Rows;
 use crate::app::App;
 use crate::builder::AppBuilder;
+use crate::modules::{Failure, ModuleContext, ModuleState, Plan};
 use crate::settings::{Deployment, Settings};
 
 /// The pause after the database has failed, or another node has changed an entry first.

@@ -7,6 +7,7 @@ use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
 use umbel_actors::System;
 use umbel_isolation::code::{Code, CodeOptions};
+
 use crate::modules::__private::Part;
 use crate::modules::{Failure, Registration};
 

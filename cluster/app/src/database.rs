@@ -9,12 +9,12 @@ use tokio::time::{sleep, timeout};
 use umbel_actors::__private::stages::Stage;
 use umbel_database::sqlx::{Executor, Row};
 use umbel_database::{Database, DatabaseUrl};
-use crate::modules::DatabaseConfig;
 
 use crate::app::App;
 use crate::builder::AppBuilder;
 use crate::closing::Closing;
 use crate::error::AppError;
+use crate::modules::DatabaseConfig;
 use crate::progress::Progress;
 use crate::settings::{Deployment, Settings};
 

@@ -11,13 +11,13 @@ use umbel_actors::System;
 use umbel_actors::methods::Interface;
 use umbel_durable::__private::OwnedKind;
 use umbel_durable::{Actors, Durable, Durables, Implements, Options};
-use crate::modules::__private::Part;
-use crate::modules::{Failure, ModuleContext, Registration};
 
 use crate::app::App;
 use crate::catalog::{self, Comparison, Entry};
 use crate::database::Data;
 use crate::error::AppError;
+use crate::modules::__private::Part;
+use crate::modules::{Failure, ModuleContext, Registration};
 use crate::settings::{Deployment, Settings};
 
 impl App {

@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 
 use umbel_actors::__private::simulation::is_simulated;
 use umbel_actors::__private::task;
-use crate::modules::Ended;
 
 use crate::app::App;
 use crate::closing::Closing;
 use crate::error::AppError;
+use crate::modules::Ended;
 use crate::process::{Cause, Process, Running};
 use crate::settings::Place;
 

@@ -9,11 +9,11 @@ use axum::response::IntoResponse;
 use axum::routing::Route;
 use serde::de::DeserializeOwned;
 use tower::{Layer, Service};
-use crate::modules::__private::{SHUTDOWN_DELAY, change_server};
-use crate::modules::{Failure, HttpConfig, RuntimeBuilder};
 
 use crate::app::App;
 use crate::builder::AppBuilder;
+use crate::modules::__private::{SHUTDOWN_DELAY, change_server};
+use crate::modules::{Failure, HttpConfig, RuntimeBuilder};
 use crate::settings::{Deployment, Place, Settings};
 
 impl App {
@@ -119,7 +119,8 @@ pub(crate) fn with_server(runtime: RuntimeBuilder, app: &App) -> RuntimeBuilder 
     #[cfg(feature = "ownership")]
     {
         let node = app.node().clone();
-        let check = move || umbel_cluster::hosting::__private::check_node(&node).map_err(str::to_owned);
+        let check =
+            move || umbel_cluster::hosting::__private::check_node(&node).map_err(str::to_owned);
         runtime = runtime.ready_when("node", check);
     }
     #[cfg(feature = "telemetry")]

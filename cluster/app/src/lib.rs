@@ -26,7 +26,6 @@
 
 #[cfg(feature = "agents")]
 mod agents;
-pub mod modules;
 mod app;
 mod builder;
 #[cfg(feature = "durable")]
@@ -49,6 +48,7 @@ mod mcp;
 mod members;
 #[cfg(feature = "database")]
 mod migrate;
+pub mod modules;
 #[cfg(feature = "ownership")]
 mod node;
 mod own_module;

@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 use umbel_connectors::mcp::__private::{Running, start_within};
 use umbel_connectors::mcp::{Mcp, McpServer, Pins};
-use crate::modules::__private::{Part, Rank};
-use crate::modules::{Failure, ModuleContext, Registration};
 
 use crate::agents::Tools;
 use crate::app::App;
+use crate::modules::__private::{Part, Rank};
+use crate::modules::{Failure, ModuleContext, Registration};
 
 /// Time for which a start waits for the servers. A silent one must not keep the application down.
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);

@@ -10,10 +10,10 @@ use std::time::Duration;
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
 use umbel_actors::__private::stages::Stage;
+use umbel_cluster::protocol::Endpoint;
 use umbel_cluster::{Node, SeedSource};
 use umbel_database::__private::{Statements, migrate_own};
 use umbel_database::{Database, Migration, OperationError};
-use umbel_cluster::protocol::Endpoint;
 
 use crate::closing::Closing;
 use crate::error::AppError;

@@ -3,11 +3,11 @@
 use futures_util::future::BoxFuture;
 use umbel_database::__private::{Program, migrate_module};
 use umbel_database::{Database, Migration};
-use crate::modules::__private::{migrations, program};
-use crate::modules::Runtime;
 
 use crate::builder::AppBuilder;
 use crate::error::AppError;
+use crate::modules::__private::{migrations, program};
+use crate::modules::Runtime;
 use crate::settings::Settings;
 
 impl AppBuilder {

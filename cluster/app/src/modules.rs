@@ -128,9 +128,9 @@
 //! dependency on axum 0.8, and `umbel-database` exports the sqlx that it uses.
 
 mod activity;
+mod builder;
 #[cfg(feature = "ownership")]
 pub mod cluster;
-mod builder;
 mod config;
 mod context;
 mod error;

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use umbel_actors::storage::DirStorage;
 use umbel_cluster::__private::ways_to_meet;
+use umbel_cluster::hosting::{CertificateFiles, HostError};
 use umbel_cluster::{
     Authority, ClusterName, Identity, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeName,
     Observe,
 };
-use umbel_cluster::hosting::{CertificateFiles, HostError};
 use umbel_ownership::__private::{record_sessions, start_alone};
 use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
 

@@ -8,14 +8,14 @@ use parking_lot::RwLock;
 use tokio::time::Instant;
 use umbel_actors::methods::Error;
 use umbel_actors::{Address, AskError, RemoteMessage};
-use crate::modules::__private::Part;
-use crate::modules::Registration;
 use umbel_ownership::__private::{Declaration, find_singleton};
 use umbel_ownership::entities::AsyncEntity;
 use umbel_ownership::{Entities, EntityOptions, Ownable, Ownership, OwnershipError};
 use umbel_services::Failure;
 
 use crate::app::App;
+use crate::modules::__private::Part;
+use crate::modules::Registration;
 
 impl App {
     /// Returns the entities of a name, on whichever nodes run their module.

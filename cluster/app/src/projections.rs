@@ -17,11 +17,9 @@ use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 use umbel_actors::__private::task;
 use umbel_actors::System;
 use umbel_database::sqlx::AnyConnection;
-use umbel_durable::{self as durable, Durable, Page, StoreError};
 use umbel_durable::sql::__private_sql::{Apply, Follower};
 use umbel_durable::sql::{ProjectError, SqlStore};
-use crate::modules::__private::Part;
-use crate::modules::Registration;
+use umbel_durable::{self as durable, Durable, Page, StoreError};
 use umbel_services::Failure;
 
 pub use self::handle::CaughtUpError;
@@ -29,6 +27,8 @@ use self::handle::Handle;
 pub(crate) use self::handle::allow_waits;
 use crate::app::App;
 use crate::catalog::{self, Comparison, Entry};
+use crate::modules::__private::Part;
+use crate::modules::Registration;
 
 /// The pause after a reader could not be prepared.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

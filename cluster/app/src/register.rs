@@ -10,16 +10,16 @@ use umbel_actors::{Address, RemoteMessage, simple::Actor};
 use umbel_agents::AgentsBuilder;
 #[cfg(feature = "ownership")]
 use umbel_cluster::Offer;
-#[cfg(feature = "durable")]
-use umbel_durable::{Durable, Options};
 #[cfg(feature = "mcp")]
 use umbel_connectors::mcp::McpServer;
-use crate::modules::{Event, ModuleContext, Registration};
+#[cfg(feature = "durable")]
+use umbel_durable::{Durable, Options};
 #[cfg(feature = "ownership")]
 use umbel_ownership::{EntityOptions, Ownable, entities::AsyncEntity};
 use umbel_services::{Failure, Service, ServiceHost};
 
 use crate::builder::AppBuilder;
+use crate::modules::{Event, ModuleContext, Registration};
 #[cfg(feature = "durable")]
 use crate::{Delivery, Projection, StoredEvent};
 

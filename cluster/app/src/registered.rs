@@ -9,10 +9,10 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::simple::Actor;
 use umbel_actors::{Address, RemoteMessage};
 use umbel_cluster::{Instance, Node, Offer, RegisterError};
-use crate::modules::__private::{Part, healthy_within, tolerated_child};
-use crate::modules::{Failure, Registration};
 
 use crate::app::App;
+use crate::modules::__private::{Part, healthy_within, tolerated_child};
+use crate::modules::{Failure, Registration};
 
 /// The entry of one instance's actor.
 struct Registered<M: RemoteMessage> {

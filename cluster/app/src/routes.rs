@@ -3,11 +3,11 @@
 use std::any::Any;
 
 use serde::de::DeserializeOwned;
-use crate::modules::__private::exact_config;
-use crate::modules::{Failure, ModuleContext, SectionError};
 
 use crate::app::App;
 use crate::builder::AppBuilder;
+use crate::modules::__private::exact_config;
+use crate::modules::{Failure, ModuleContext, SectionError};
 
 impl AppBuilder {
     /// Adds the routes that `make` builds from the application and the program's own settings. Put both into a

@@ -7,12 +7,12 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
-use crate::modules::__private::{Part, Rank};
-use crate::modules::{Failure, ModuleContext, Registration};
 use umbel_isolation::sandboxes::__private::{adopt_options, ended};
 use umbel_isolation::sandboxes::{Sandboxes, SandboxesOptions};
 
 use crate::app::App;
+use crate::modules::__private::{Part, Rank};
+use crate::modules::{Failure, ModuleContext, Registration};
 
 impl App {
     /// Returns the sandboxes of a module, if it runs any on this node. They stay valid until its unload.

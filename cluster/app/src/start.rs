@@ -7,7 +7,6 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use umbel_actors::__private::Erased;
 use umbel_actors::__private::task;
-use crate::modules::{Plan, Runtime, RuntimeBuilder, RuntimeOptions};
 
 use crate::app::{App, Inner};
 use crate::builder::{AppBuilder, RuntimeChange};
@@ -15,6 +14,7 @@ use crate::closing::Closing;
 use crate::end;
 use crate::error::AppError;
 use crate::log;
+use crate::modules::{Plan, Runtime, RuntimeBuilder, RuntimeOptions};
 use crate::own_module::OwnModule;
 use crate::process::{Process, Running};
 use crate::progress::Progress;

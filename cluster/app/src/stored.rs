@@ -20,7 +20,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use umbel_durable::Options;
 use umbel_durable::sql::__private_sql::Subscription;
-use crate::modules::Registration;
 use umbel_services::Failure;
 
 pub use self::delivery::Delivery;
@@ -32,6 +31,7 @@ use self::topic::Topic;
 pub(crate) use self::topic::topic_kind;
 use crate::app::App;
 use crate::catalog::Entry;
+use crate::modules::Registration;
 use crate::{durable, projections};
 
 /// The default number of events that a handler has at the same time on each node.

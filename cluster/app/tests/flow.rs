@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use umbel_actors::{Message, Overflow, System, TraceContext, Traces};
-use umbel_cluster::transport::MemoryNetwork;
-use umbel_cluster::{Identity, Node, NodeBuilder};
 use umbel_app::modules::cluster::OnNode;
 use umbel_app::modules::{
     Event, EventError, EventOptions, Failure, Module, ModuleContext, Occurrence, PUBLISH_WITHIN,
     Payload, Registration, Runtime, WhenFull,
 };
+use umbel_cluster::transport::MemoryNetwork;
+use umbel_cluster::{Identity, Node, NodeBuilder};
 use umbel_testkit::modules::fragile::fail_at;
 use umbel_testkit::modules::{Ask, Log, TestModule};
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use umbel_cluster::transport::MemoryNetwork;
-use umbel_cluster::{Identity, Node};
 use umbel_app::modules::cluster::{ClusterEvents, OnNode};
 use umbel_app::modules::{
     Change, Dependents, Event, EventBus, EventOptions, Failure, Module, ModuleContext, ModuleState,
     Registration, Runtime, RuntimeBuilder,
 };
+use umbel_cluster::transport::MemoryNetwork;
+use umbel_cluster::{Identity, Node};
 use umbel_services::{
     CallContext, CallError, CallOptions, Executed, Handle, Methods, Service, ServiceHost,
 };

@@ -3,9 +3,9 @@
 //! With [`ClusterAgents`], each agent lives on one node at a time, and another node continues its turn after a
 //! crash. With [`NodeAnchors`], nodes keep the checkpoints of each other's audit trails.
 
-mod directory;
 mod anchors;
 mod departure;
+mod directory;
 mod envelope;
 mod inbox;
 mod replays;
@@ -14,8 +14,8 @@ mod seat;
 mod seats;
 mod topic;
 
-pub use directory::{ClusterAgent, ClusterAgents, ClusterError};
 pub use anchors::NodeAnchors;
+pub use directory::{ClusterAgent, ClusterAgents, ClusterError};
 
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]

@@ -1,8 +1,8 @@
 //! Puts the actors of other packages on the nodes of a cluster. Each module needs the feature of its name.
 
-#[cfg(feature = "services")]
-pub mod services;
 #[cfg(feature = "agents")]
 pub mod agents;
 #[cfg(all(feature = "durable", feature = "ownership"))]
 pub mod durable;
+#[cfg(feature = "services")]
+pub mod services;

@@ -9,11 +9,11 @@ use std::time::Duration;
 use clap::Subcommand;
 use time::OffsetDateTime;
 use umbel_actors::{Clock, WallClock};
+use umbel_cluster::protocol::{ClusterName, NodeName};
 use umbel_cluster::{
     Authority, CertificateView, CertsError, IssueOptions, Ledger, Overwrite, RevocationListView,
     Validity,
 };
-use umbel_cluster::protocol::{ClusterName, NodeName};
 
 use crate::failure::Failure;
 

@@ -178,7 +178,10 @@ pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, Failure> {
 /// Counts the files on a cluster and, at the same time, in a single thread.
 async fn count_twice(args: &DemoArgs) -> Result<ExitCode, Failure> {
     let began = Instant::now();
-    if args.files.is_empty() && args.repeat.is_none() && !args.json && crate::screens::has_terminal()
+    if args.files.is_empty()
+        && args.repeat.is_none()
+        && !args.json
+        && crate::screens::has_terminal()
     {
         return conclude(counting::run(args, &Screen { began, quiet: true }).await?, args, began);
     }

@@ -6,15 +6,15 @@ mod skip;
 use std::io::{self, IsTerminal, Write};
 
 use clap::{Args, Subcommand};
+use umbel_cluster::observe::text::{clean, count, quoted};
 use umbel_cluster::run_directories;
 use umbel_database::sqlx::Executor;
 use umbel_database::{Database, DatabaseUrl};
 use umbel_durable::sql::{CopyError, CopyOptions, SqlStore};
-use umbel_cluster::observe::text::{clean, count, quoted};
-use crate::screens::DurableTool;
 
 use crate::failure::Failure;
 use crate::logging;
+use crate::screens::DurableTool;
 
 const COPY_HELP: &str = "\
 Example:

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::io::{self, Write};
 
-use umbel_cluster::{CertsError, StartError, TransportError};
 use umbel_cluster::hosting::HostError;
-use crate::screens::Stop;
+use umbel_cluster::{CertsError, StartError, TransportError};
 
 use crate::certs;
+use crate::screens::Stop;
 
 /// The exit status if the reader of standard output has closed it. It is the status that a shell
 /// reports for a process killed by SIGPIPE (128 + 13).

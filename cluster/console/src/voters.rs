@@ -7,12 +7,12 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use umbel_actors::System;
 use umbel_actors::storage::{DirStorage, StorageError};
-use umbel_cluster::run_directories;
 use umbel_cluster::observe::text::{clean, count, list, quoted};
+use umbel_cluster::run_directories;
 use umbel_ownership::Survivor;
-use crate::screens::{VoterChange, VoterList};
 
 use crate::failure::Failure;
+use crate::screens::{VoterChange, VoterList};
 
 /// The file that each voter has in its directory.
 const JOURNAL: &str = "ownership.journal";

@@ -1,9 +1,9 @@
 //! The operator's control of the moves for balance.
 
 use tokio::time::timeout;
-use crate::grants::{Grant, Key, Name, SessionId, Setting};
 
 use crate::error::OwnershipError;
+use crate::grants::{Grant, Key, Name, SessionId, Setting};
 use crate::holding::shared::Shared;
 use crate::ownership::Ownership;
 

@@ -12,8 +12,8 @@ use tokio::time::{sleep, timeout};
 use umbel_actors::__private::task;
 use umbel_actors::storage::Storage;
 use umbel_cluster::__private::run_on;
-use umbel_cluster::{ExtendError, Node};
 use umbel_cluster::protocol::NodeName;
+use umbel_cluster::{ExtendError, Node};
 
 use crate::error::StartError;
 use crate::holding::shared::Shared;

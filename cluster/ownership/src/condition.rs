@@ -9,10 +9,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use crate::grants::__private::{Condition, Defect};
-use crate::grants::{Grants, Kind, SessionId};
 use umbel_cluster::observe::text::list;
 
+use crate::grants::__private::{Condition, Defect};
+use crate::grants::{Grants, Kind, SessionId};
 use crate::holding::database::{Database, Marks};
 use crate::holding::shared::{Shared, State};
 use crate::offers::is_on_offer;

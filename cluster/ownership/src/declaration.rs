@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 use umbel_actors::{Address, RemoteMessage};
-use crate::grants::{Key, Kind, Signature};
 
 use crate::entities::{AsyncEntity, EntityOptions, Revision};
 use crate::error::OwnershipError;
+use crate::grants::{Key, Kind, Signature};
 use crate::holding::Runner;
 use crate::ownership::{Ownership, checked};
 use crate::placed::{ActorRunner, Ownable};

@@ -5,9 +5,10 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use thiserror::Error;
-use umbel_derive::DebugAsDisplay;
-use crate::grants::{Name, ROWS_MAX, Refusal};
 use umbel_cluster::protocol::IdentityError;
+use umbel_derive::DebugAsDisplay;
+
+use crate::grants::{Name, ROWS_MAX, Refusal};
 
 /// The reason why an ownership did not start. The node goes on, and the start can be repeated.
 #[derive(DebugAsDisplay, Error)]

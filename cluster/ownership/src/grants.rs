@@ -31,7 +31,6 @@ mod command;
 mod electorate;
 mod facts;
 mod fitness;
-mod table;
 mod leases;
 mod migrate;
 mod offer;
@@ -40,6 +39,7 @@ mod revocation;
 mod row;
 mod session;
 mod signature;
+mod table;
 mod tenure;
 mod terms;
 #[cfg(test)]
@@ -48,15 +48,15 @@ mod tests;
 pub use command::{Changed, Command, Refusal};
 pub use electorate::{Electorate, Poll, Step, Voters};
 pub use facts::{Setting, Settings};
-pub use table::{
-    ARGUMENT_BYTES_MAX, FORMAT_MAX, Grants, KINDS_MAX, RESTARTS_MAX, ROWS_MAX, SESSIONS_MAX,
-    SHARDS_MAX,
-};
 pub use leases::{Leases, Verdict};
 pub use plan::{GATHERING, Plan};
 pub use row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId};
 pub use session::{Enrolment, Session};
 pub use signature::{SHAPE_BYTES_MAX, SHAPE_CUT, Signature};
+pub use table::{
+    ARGUMENT_BYTES_MAX, FORMAT_MAX, Grants, KINDS_MAX, RESTARTS_MAX, ROWS_MAX, SESSIONS_MAX,
+    SHARDS_MAX,
+};
 pub use tenure::{Renewal, Tenure};
 
 /// The items that only Umbel's other crates use.

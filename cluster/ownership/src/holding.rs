@@ -26,12 +26,12 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::__private::task;
-use crate::grants::{Command, Ending, Enrolment, Grants, Key, Move, Name, Row, SessionId};
 use umbel_cluster::protocol::NodeId;
 
 use self::census::Census;
 pub(crate) use self::order::Order;
 use crate::clean_up::on_drop;
+use crate::grants::{Command, Ending, Enrolment, Grants, Key, Move, Name, Row, SessionId};
 use crate::holding::shared::{Shared, State};
 use crate::probe::Safeguard;
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
-use crate::grants::__private::Defect;
-use crate::grants::{Grants, Purpose, Row};
 use umbel_cluster::observe::text::list;
 use umbel_cluster::protocol::NodeName;
 
+use crate::grants::__private::Defect;
+use crate::grants::{Grants, Purpose, Row};
 use crate::holding::shared::{Shared, State};
 use crate::table::roster::Outage;
 

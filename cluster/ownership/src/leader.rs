@@ -24,8 +24,6 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::task;
 use umbel_cluster::PacketError;
-use crate::grants::__private::set_verdicts;
-use crate::grants::{Command, Grants, Leases, Plan, Refusal, SessionId, Verdict};
 use umbel_cluster::protocol::NodeName;
 
 use self::clients::Clients;
@@ -35,6 +33,8 @@ use self::revocation::{FIRST_RENEWALS, revoke, revoke_stalled};
 use self::seats::Seats;
 use self::stalls::Stalls;
 use crate::clean_up::on_drop;
+use crate::grants::__private::set_verdicts;
+use crate::grants::{Command, Grants, Leases, Plan, Refusal, SessionId, Verdict};
 use crate::holding::shared::Shared;
 use crate::log::quorum::Undecided;
 use crate::log::quorum::format::decode;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::{timeout, timeout_at};
 use umbel_actors::__private::{FAR_OFF, after};
 use umbel_actors::System;
-use crate::grants::{Command, Grants, SessionId};
 
 use crate::clean_up::on_drop;
+use crate::grants::{Command, Grants, SessionId};
 use crate::holding::routes::Stage;
 use crate::holding::shared::{Shared, State};
 use crate::leader::shared_log::has_successor;

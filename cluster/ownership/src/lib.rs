@@ -69,13 +69,13 @@
 //   during such a loan, because the turn may be waiting for that shard.
 
 mod balancing;
-pub mod grants;
 mod builder;
 mod clean_up;
 mod condition;
 mod declaration;
 pub mod entities;
 mod error;
+pub mod grants;
 mod holding;
 mod inspect;
 mod lateness;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::{Address, AskError};
-use crate::grants::Name;
 
 use crate::entities::{AsyncEntity, Entities};
+use crate::grants::Name;
 use crate::holding::inbox::{self, Handoff};
 use crate::holding::jobs::Jobs;
 use crate::holding::routes::Stage;

@@ -7,10 +7,10 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::__private::task;
 use umbel_actors::ShutdownReport;
-use crate::grants::__private::OfferChange;
-use crate::grants::{Command, Grants, Key, Kind, Row, SessionId};
 
 use crate::clean_up::on_drop;
+use crate::grants::__private::OfferChange;
+use crate::grants::{Command, Grants, Key, Kind, Row, SessionId};
 use crate::holding::jobs::CANCELLED;
 use crate::holding::report;
 use crate::holding::shared::{Shared, State};

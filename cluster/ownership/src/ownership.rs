@@ -11,13 +11,13 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::__private::Erased;
 use umbel_actors::{Address, RemoteMessage};
 use umbel_cluster::Node;
-use crate::grants::{
-    self as grants, Command, GATHERING, Grants, Key, Name, Purpose, Refusal, SessionId, Signature,
-};
 
 use crate::clean_up::on_drop;
 use crate::entities::{AnyEntities, AsyncEntity, Entities, EntityOptions, Revision};
 use crate::error::{NotOffered, OwnershipError};
+use crate::grants::{
+    self as grants, Command, GATHERING, Grants, Key, Name, Purpose, Refusal, SessionId, Signature,
+};
 use crate::holding::database::{self, Marks};
 use crate::holding::routes::Target;
 use crate::holding::shared::{Runners, Shared};

@@ -13,11 +13,11 @@ use serde::de::DeserializeOwned;
 use umbel_actors::codec::__private::check_value;
 use umbel_actors::codec::EncodeError;
 use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System, ractor, simple};
-use crate::grants::{self as grants, Policy, RESTARTS_MAX};
 use umbel_cluster::protocol::Role;
 
 pub(crate) use self::runner::ActorRunner;
 use crate::error::OwnershipError;
+use crate::grants::{self as grants, Policy, RESTARTS_MAX};
 
 /// The name and the restart policy of an actor that [`Ownership::spawn`] starts.
 ///

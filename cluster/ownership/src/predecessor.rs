@@ -6,9 +6,9 @@ use std::future::pending;
 use std::sync::Arc;
 
 use umbel_actors::storage::{OpenMode, Storage, StorageError, StorageFile};
-use crate::grants::{Command, Grants, Kind, Refusal, Session, SessionId};
 use umbel_cluster::protocol::NodeName;
 
+use crate::grants::{Command, Grants, Kind, Refusal, Session, SessionId};
 use crate::holding::shared::{Shared, State};
 use crate::probe::Safeguard;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use crate::grants::Key;
 use umbel_cluster::protocol::NodeId;
 
 use crate::entities::{AsyncEntity, Entities};
+use crate::grants::Key;
 use crate::holding::shared::Shared;
 use crate::ownership::Ownership;
 

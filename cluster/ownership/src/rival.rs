@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use crate::grants::Grants;
 use umbel_cluster::protocol::NodeName;
 
+use crate::grants::Grants;
 use crate::holding::shared::{Defeat, Shared};
 use crate::leader::voter::Voter;
 use crate::table::packet::Status;

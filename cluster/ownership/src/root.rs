@@ -11,9 +11,9 @@ use umbel_actors::__private::owned::Locator;
 use umbel_actors::wire::ActorPath;
 use umbel_cluster::__private::{Account, Owner, refuse, run_on};
 use umbel_cluster::ExtensionHandle;
-use crate::grants::Grants;
 
 use crate::clean_up::on_drop;
+use crate::grants::Grants;
 use crate::holding::shared::Shared;
 use crate::holding::{database, follower, inbox, report, routes};
 use crate::leader::shared_log;

@@ -8,10 +8,10 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use crate::grants::{Changed, Command, Enrolment, Kind, SessionId, Tenure};
 use umbel_cluster::protocol::NodeId;
 
 use crate::clean_up::on_drop;
+use crate::grants::{Changed, Command, Enrolment, Kind, SessionId, Tenure};
 use crate::holding::loan::renewals;
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;

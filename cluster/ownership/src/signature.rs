@@ -8,10 +8,10 @@ use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use umbel_actors::Message;
-use crate::grants::__private::Offer;
-use crate::grants::{Command, Kind, Refusal, SessionId, Signature};
 
 use crate::error::{NotOffered, OwnershipError};
+use crate::grants::__private::Offer;
+use crate::grants::{Command, Kind, Refusal, SessionId, Signature};
 use crate::holding::shared::{Shared, State};
 
 /// Time beyond a lease within which the session of a dead node expires, also after an election.

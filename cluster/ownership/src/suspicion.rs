@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use tokio::time::{Instant, timeout_at};
-use crate::grants::SessionId;
 use umbel_cluster::protocol::NodeId;
 
+use crate::grants::SessionId;
 use crate::holding::shared::Shared;
 use crate::table::evidence::{Evidence, Verdict};
 use crate::table::links::Links;

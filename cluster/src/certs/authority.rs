@@ -12,11 +12,11 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use time::OffsetDateTime;
-use crate::protocol::{ClusterName, Identity, NodeName};
 use x509_parser::extensions::GeneralName;
 
 use super::files::{self, PemFile, Secrecy};
 use super::{AUTHORITY_FILE, CertsError, Credentials, Overwrite, Validity};
+use crate::protocol::{ClusterName, Identity, NodeName};
 use crate::tls::provider;
 
 const AUTHORITY_KEY_FILE: &str = "ca-key.pem";

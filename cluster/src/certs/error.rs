@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
+
 use crate::protocol::{ClusterName, Identity, NodeName};
 
 /// Advice for file systems that give all files the mode of their mount.

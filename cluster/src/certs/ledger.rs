@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustls::pki_types::UnixTime;
-use crate::protocol::NodeName;
 
 use super::{CertificateView, CertsError, Credentials};
+use crate::protocol::NodeName;
 
 /// First line of the file: the format and its version.
 const FORMAT: &str = "umbel-issued 1\n";

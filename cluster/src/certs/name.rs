@@ -2,8 +2,9 @@
 
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
-use crate::protocol::{Identity, IdentityError};
 use x509_parser::extensions::GeneralName;
+
+use crate::protocol::{Identity, IdentityError};
 
 /// Maximum length of a SPIFFE ID, which its standard sets.
 const SPIFFE_BYTES_MAX: usize = 2048;

@@ -19,12 +19,12 @@ use thiserror::Error;
 use tokio::time::sleep;
 use umbel_actors::__private::task;
 use umbel_derive::DebugAsDisplay;
-use crate::protocol::{ClusterName, NodeName};
 
 use super::authority::creation_error;
 use super::files::PemFile;
 use super::{Authority, CertsError, Credentials, IssueOptions};
 use crate::node::Node;
+use crate::protocol::{ClusterName, NodeName};
 
 /// The salt of the derivation, and the beginning of each root's name.
 const FORMAT: &str = "umbel-secret 1";

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
-use crate::protocol::Identity;
 use x509_parser::extensions::GeneralName;
 
 use super::files::{PemFile, Secrecy};
 use super::{CertifiedName, CertsError, Validity};
+use crate::protocol::Identity;
 
 /// The contents of a certificate, for display. Reading them does not verify the certificate; nodes
 /// do that for each connection.

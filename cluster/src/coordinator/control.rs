@@ -2,10 +2,10 @@
 
 use tokio::time::Instant;
 use umbel_actors::__private::deadlock;
-use crate::protocol::{Control, LinkEnd, LinkId, PeersInput, Reason, RegistryInput, ReplicaError};
 
 use super::Turn;
 use crate::lane::{ControlMessage, ControlSender, LaneHost};
+use crate::protocol::{Control, LinkEnd, LinkId, PeersInput, Reason, RegistryInput, ReplicaError};
 use crate::{observe, presence};
 
 impl Turn<'_> {

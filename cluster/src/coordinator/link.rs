@@ -12,8 +12,6 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::wire::Deliver;
 use umbel_actors::{Address, Exit};
-use crate::observe::__private::{LinkReading, PathReading};
-use crate::protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 
 use super::Coordinate;
 use super::bulk::BulkDial;
@@ -26,7 +24,9 @@ use crate::lane::{
     Bulk, BulkThread, ControlEnd, ControlLane, ControlMessage, ControlReader, ControlSender,
     DataLane, LaneEnd,
 };
+use crate::observe::__private::{LinkReading, PathReading};
 use crate::peer::{Peer, PeerLink, WATCHES_MAX};
+use crate::protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 use crate::task::{spawn_owned, spawn_owned_on};
 use crate::topics::is_heartbeat;
 use crate::transport::{ByteStream, Renewable, break_text};

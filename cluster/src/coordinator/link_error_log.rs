@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use umbel_actors::__private::LogThrottle;
-use crate::protocol::{Endpoint, LinkEnd, LinkId, MemberEvent, MemberState, NodeId, NodeName};
 
 use crate::greeting::DialError;
+use crate::protocol::{Endpoint, LinkEnd, LinkId, MemberEvent, MemberState, NodeId, NodeName};
 use crate::transport::TransportError;
 
 /// Minimum time between two log entries for the same error and node. A node that is down for a day
@@ -151,10 +151,10 @@ fn cause(why: &DialError) -> (&str, String) {
 mod tests {
     use std::io::ErrorKind;
 
-    use crate::protocol::{Incarnation, Member, Profile};
     use umbel_testkit::log::Warnings;
 
     use super::*;
+    use crate::protocol::{Incarnation, Member, Profile};
 
     fn event(name: &str, state: MemberState) -> MemberEvent {
         let node = NodeId { name: name.parse().unwrap(), incarnation: Incarnation(1) };

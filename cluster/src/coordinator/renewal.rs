@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use crate::protocol::{Control, Held, Hello, Lane, LinkEnd, LinkId, PeersInput, Reason, Refusal};
 
 use super::lane_connection::{LaneConnection, Lifetime, Side};
 use super::{Coordinate, Turn, Verdict};
 use crate::greeting::{self, Admitted, DialError};
+use crate::protocol::{Control, Held, Hello, Lane, LinkEnd, LinkId, PeersInput, Reason, Refusal};
 use crate::task::spawn_owned;
 use crate::transport::{CertificateFault, Proof, Renewable};
 

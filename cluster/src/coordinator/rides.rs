@@ -10,11 +10,11 @@ use thiserror::Error;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::Backoff;
-use crate::protocol::{Endpoint, Held, Hello, Lane, LinkId, NodeId, PeersConfig, Refusal};
 
 use super::link::Link;
 use crate::context::NodeContext;
 use crate::greeting::{self, DialError};
+use crate::protocol::{Endpoint, Held, Hello, Lane, LinkId, NodeId, PeersConfig, Refusal};
 use crate::rider::{Ride, Rider, RiderError};
 use crate::task::spawn_owned_on;
 use crate::transport::{ByteStream, Meter, Transport};

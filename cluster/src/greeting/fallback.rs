@@ -48,8 +48,8 @@ pub(super) async fn race<T>(
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::{Instant, sleep};
     use crate::protocol::Refusal;
+    use tokio::time::{Instant, sleep};
 
     use super::*;
     use crate::transport::Step;

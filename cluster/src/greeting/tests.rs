@@ -1,10 +1,10 @@
 use umbel_actors::codec::CODEC_ID;
 use umbel_actors::wire::MESSAGE_COSTS_BYTES;
-use crate::protocol::{CodecId, Identity, Incarnation, Over, Side, VersionRange};
 
 use super::*;
 use crate::context::PROTOCOL;
 use crate::frozen::assert_frozen;
+use crate::protocol::{CodecId, Identity, Incarnation, Over, Side, VersionRange};
 
 fn node(name: &str, incarnation: u64) -> NodeId {
     NodeId { name: name.parse().unwrap(), incarnation: Incarnation(incarnation) }

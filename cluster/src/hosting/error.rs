@@ -5,8 +5,9 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 use umbel_actors::Signal;
-use crate::{CertsError, StartError, Validity};
 use umbel_derive::DebugAsDisplay;
+
+use crate::{CertsError, StartError, Validity};
 
 /// An error of a [`Host`](crate::hosting::Host) or of one of its parts.
 #[derive(DebugAsDisplay, Error)]

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use umbel_actors::{Clock, WallClock};
-use crate::{CertsError, Credentials, ListDates};
 
 use crate::hosting::error::HostError;
+use crate::{CertsError, Credentials, ListDates};
 
 /// The files with a node's certificate, its key, its authorities and its revocation lists.
 ///

@@ -10,7 +10,6 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::task;
 use umbel_actors::ShutdownReport;
-use crate::{Node, NodeBuilder};
 
 use crate::hosting::error::HostError;
 use crate::hosting::files::CertificateFiles;
@@ -18,6 +17,7 @@ use crate::hosting::probes::Probes;
 use crate::hosting::process::{Cause, Process};
 use crate::hosting::server::Server;
 use crate::hosting::watch::Renewal;
+use crate::{Node, NodeBuilder};
 
 /// Default time to leave. It fits into the 30 s that Kubernetes gives a pod by default.
 const LEAVE_WITHIN: Duration = Duration::from_secs(20);

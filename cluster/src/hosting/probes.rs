@@ -14,9 +14,9 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
+
 use crate::__private::{Lateness, RuntimeThread};
 use crate::Node;
-
 use crate::hosting::error::HostError;
 use crate::hosting::http::{self, plain};
 use crate::hosting::readiness::Readiness;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use umbel_actors::__private::next_ending_signal;
 use umbel_actors::{ShutdownReport, Signal, Signals};
-use crate::Node;
 
+use crate::Node;
 use crate::hosting::error::HostError;
 use crate::hosting::host::HostBuilder;
 use crate::hosting::probes::Probes;

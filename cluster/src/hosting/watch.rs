@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
-use crate::Node;
 
+use crate::Node;
 use crate::hosting::error::HostError;
 use crate::hosting::files::CertificateFiles;
 

@@ -11,13 +11,13 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use umbel_actors::__private::deadlock::Wait;
 use umbel_actors::codec::{self, DecodeError, EncodeError, Limits};
-use crate::protocol::Control;
 
 use self::window::{Class, Window};
 use super::frame::{FrameError, skip_field};
 use super::outbox::Outbox;
 use super::signals::Signals;
 use crate::extension::{ExtensionName, PacketError};
+use crate::protocol::Control;
 use crate::topics::Announcement;
 use crate::transport::ByteStream;
 

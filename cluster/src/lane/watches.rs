@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use umbel_actors::{Exit, Watch};
-use crate::protocol::{Control, Ended};
 
 use super::control::ControlSender;
+use crate::protocol::{Control, Ended};
 
 /// The watches of this node over one link.
 ///

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use crate::protocol::{Incarnation, Lane, LinkEnd};
 
 use crate::observe::observed::LinkReading;
 use crate::observe::path::TcpReading;
 use crate::observe::text::clean;
+use crate::protocol::{Incarnation, Lane, LinkEnd};
 
 /// Time for which stalls and losses of a link are counted.
 pub(crate) const COUNTED_FOR: Duration = Duration::from_secs(300);

@@ -11,10 +11,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
-use crate::protocol::NodeId;
 
 use crate::observe::observer::Observer;
 use crate::observe::schema::{ANSWER_BYTES_MAX, Data, Request};
+use crate::protocol::NodeId;
 
 const QUESTION: u8 = 1;
 const PART: u8 = 2;

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use crate::protocol::{Endpoint, LinkEnd, NodeId, NodeName, PeerState};
 
 use crate::observe::conduct::Conduct;
 use crate::observe::observed::Peering;
@@ -13,6 +12,7 @@ use crate::observe::observer::Observer;
 use crate::observe::rules;
 use crate::observe::schema::{Finding, Link};
 use crate::observe::text::{clean, millis};
+use crate::protocol::{Endpoint, LinkEnd, NodeId, NodeName, PeerState};
 
 /// Number of samples of silence that are kept for each peer.
 const SILENCES_MAX: usize = 60;

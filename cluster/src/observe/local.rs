@@ -2,13 +2,13 @@
 
 use tokio::time::Instant;
 use umbel_actors::__private::inspect::ViewRow;
-use crate::protocol::{EntryKey, EntryName, Profile};
 
 use crate::observe::history::FINE_MAX;
 use crate::observe::observer::Observer;
 use crate::observe::sample::TOPICS_MAX;
 use crate::observe::schema::{Data, Instance, Item, Member, Request, SMALL_CLUSTER, Topic};
 use crate::observe::text::{clean, short_type};
+use crate::protocol::{EntryKey, EntryName, Profile};
 
 /// The kinds of events in the overview.
 const NEWS: [&str; 7] =

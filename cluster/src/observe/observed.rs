@@ -9,9 +9,9 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 use umbel_actors::__private::inspect::{Occupant, TopicReading};
 use umbel_actors::{System, Watch};
-use crate::protocol::{Identity, Lane, NodeId, PeersConfig, PeersView, Profile, Registry};
 
 use crate::observe::path::PathReading;
+use crate::protocol::{Identity, Lane, NodeId, PeersConfig, PeersView, Profile, Registry};
 
 /// A node, as its observer needs it.
 pub trait ObservedNode: Send + Sync {

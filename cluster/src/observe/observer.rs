@@ -10,10 +10,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_actors::System;
-use crate::protocol::{
-    EntryKey, Health, LinkEnd, MemberEvent, MemberState, NodeId, NodeName, Profile, RegistryEvent,
-    ReplicaEventKind,
-};
 
 use crate::observe::actors::{KindRates, Pass};
 use crate::observe::change::Director;
@@ -30,6 +26,10 @@ use crate::observe::schema::{Finding, Letter, Severity, Time};
 use crate::observe::streak::{Held, Streak};
 use crate::observe::text::millis;
 use crate::observe::trees::Failures;
+use crate::protocol::{
+    EntryKey, Health, LinkEnd, MemberEvent, MemberState, NodeId, NodeName, Profile, RegistryEvent,
+    ReplicaEventKind,
+};
 
 /// Number of unhealthy instances that are remembered for findings.
 const UNHEALTHY_MAX: usize = 1024;

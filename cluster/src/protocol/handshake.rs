@@ -4,7 +4,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::{ClusterName, Endpoint, Identity, Incarnation, NodeId, NodeName, Refusal, Side};
+use crate::protocol::{
+    ClusterName, Endpoint, Identity, Incarnation, NodeId, NodeName, Refusal, Side,
+};
 
 /// A node's terms for a handshake: its identity, and the protocol versions and codec that it
 /// supports. Both ends check the other one against their terms: the acceptor with

@@ -60,9 +60,9 @@ impl Drop for RegistryTree {
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
+    use crate::protocol::Identity;
     use serde::{Deserialize, Serialize};
     use tokio::time::sleep;
-    use crate::protocol::Identity;
 
     use super::*;
     use crate::{HealthCheck, MemoryNetwork, Node, Offer};

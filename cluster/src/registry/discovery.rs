@@ -9,12 +9,12 @@ use std::task::{Context, Poll, Waker};
 
 use futures_util::Stream;
 use umbel_actors::{Message, RemoteMessage};
-use crate::protocol::Query;
 
 use super::instance::Instance;
 use super::live_instances::LiveInstances;
 use super::pick::{Candidate, Pick};
 use crate::context::NodeContext;
+use crate::protocol::Query;
 
 /// A live view of the actors that match a [`Query`], created by
 /// [`Node::discovery`](crate::Node::discovery).

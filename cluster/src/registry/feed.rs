@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
+
 use crate::protocol::{Entry, Query, RegistryEvent, ReplicaEventKind};
 
 /// Maximum number of unread changes in a feed. When there are more, the reader starts over from the

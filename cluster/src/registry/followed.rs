@@ -13,10 +13,10 @@ use umbel_actors::__private::named::{Directory, Listing, Named};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::wire::{ActorPath, Encode, Imported, Route, RouteError, WireError};
 use umbel_actors::{Exit, System, Watch};
-use crate::protocol::{Entry, EntryName, Found, Query, RegistryEvent, ReplicaEventKind};
 
 use super::schema_of;
 use crate::context::NodeContext;
+use crate::protocol::{Entry, EntryName, Found, Query, RegistryEvent, ReplicaEventKind};
 
 /// The first character of a followed name in the path of an address. No name of a node contains it.
 const PREFIX: char = '?';

@@ -16,13 +16,13 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::task::AbortOnDrop;
 use umbel_actors::wire::Deliver;
+
+pub use self::check::{CustomCheck, HealthCheck};
+use crate::context::NodeContext;
 use crate::protocol::{
     Checkup, CheckupInput, CheckupOutput, Entry, EntryName, Health, HealthConfig, RegistryInput,
     ReplicaError,
 };
-
-pub use self::check::{CustomCheck, HealthCheck};
-use crate::context::NodeContext;
 
 /// Interval at which changed loads are published. A load is the number of unread messages of an
 /// actor.

@@ -5,12 +5,12 @@ use std::fmt;
 
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{Address, Message, RemoteMessage};
-use crate::protocol::{EntryName, Found, Health, Load, NodeId};
 
 use super::pick::{ByKey, Candidate, Pick};
 use super::schema;
 use crate::context::NodeContext;
 use crate::lane::LaneHost;
+use crate::protocol::{EntryName, Found, Health, Load, NodeId};
 
 /// An actor that was found in the registry.
 pub struct Instance<M: Message> {

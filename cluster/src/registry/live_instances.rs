@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use umbel_actors::RemoteMessage;
-use crate::protocol::{Found, Query, RegistryEvent, ReplicaEventKind};
 
 use super::discovery::Change;
 use super::feed::{FeedGuard, FeedItem};
 use super::instance::{Instance, SortKey};
 use crate::context::NodeContext;
+use crate::protocol::{Found, Query, RegistryEvent, ReplicaEventKind};
 
 /// The instances that match a query, as of the last change that was taken.
 pub(super) struct LiveInstances<M: RemoteMessage> {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use tokio::time::Instant;
+
 use crate::protocol::{Entry, EntryName, NodeName, Query, RegistryEvent, ReplicaEventKind};
 
 /// Maximum number of lost entries that a node remembers.

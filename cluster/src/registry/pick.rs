@@ -1,6 +1,7 @@
 //! Load-balancing policies.
 
 use umbel_actors::__private::rendezvous::{self, best, one_of};
+
 use crate::protocol::{Load, NodeId};
 
 /// A load-balancing policy for [`Discovery::pick`](super::Discovery::pick).

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included};
 
 use serde::{Deserialize, Serialize};
-use crate::protocol::{ReplicaError, Topic};
 
 use super::Pace;
+use crate::protocol::{ReplicaError, Topic};
 
 /// The size at which an announcement ends. A ping follows after so many bytes.
 const PART_BYTES: usize = 16 << 10;

@@ -8,11 +8,11 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use crate::protocol::{NodeName, ReplicaError, Topic};
 
 use super::announcer::Subscribed;
 use super::{Pace, TOPICS_MOST};
 use crate::lane::Tally;
+use crate::protocol::{NodeName, ReplicaError, Topic};
 
 /// The time for which the entries of a peer without a link keep counting.
 const RETENTION: Duration = Duration::from_secs(600);

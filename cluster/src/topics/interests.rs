@@ -15,7 +15,6 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use umbel_actors::__private::topic::LossCount;
-use crate::protocol::{InterestView, NodeId, NodeName, ReplicaError, Topic, TopicView};
 
 use self::link::Link;
 pub(super) use self::link::Route;
@@ -24,6 +23,7 @@ use super::announcer::{Announcement, OwnTopics};
 use super::audience::{Audience, Counts};
 use crate::lane::ControlSender;
 use crate::peer::Peer;
+use crate::protocol::{InterestView, NodeId, NodeName, ReplicaError, Topic, TopicView};
 
 /// The number of topics or waiting tasks that are visited under the lock at once.
 const STEP: usize = 1024;

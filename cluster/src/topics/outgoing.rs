@@ -6,7 +6,6 @@ use std::sync::Arc;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, timeout};
 use umbel_actors::wire::RouteError;
-use crate::protocol::Topic as TopicName;
 
 use super::audience::Counts;
 use super::interests::Route;
@@ -14,6 +13,7 @@ use super::losses::Loss;
 use super::stalls::{LOOK_INTERVAL, Patience};
 use crate::context::NodeContext;
 use crate::lane::{DataLane, Obstacle, Place, Tally, Target};
+use crate::protocol::Topic as TopicName;
 
 /// An encoded publication.
 pub(super) struct Outgoing<'a> {

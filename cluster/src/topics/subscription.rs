@@ -10,12 +10,12 @@ use futures_util::Stream;
 use tokio::sync::watch;
 use umbel_actors::__private::topic::LossCount;
 use umbel_actors::{Forwarding, Subscription};
-use crate::protocol::{ReplicaError, Topic as TopicName};
 
 use super::gap_watch::{Counters, GapWatch, Seen};
 use super::sink::Sink;
 use super::stalls::Pace;
 use crate::context::NodeContext;
+use crate::protocol::{ReplicaError, Topic as TopicName};
 
 /// Announces a subscription to the other nodes while it exists.
 pub(super) struct InterestGuard {

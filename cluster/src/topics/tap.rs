@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use umbel_actors::{Overflow, RemoteMessage};
-use crate::protocol::NodeName;
 
 use super::sink::{Listener, TypedSink};
 use super::subscription::InterestGuard;
 use super::{ClusterTopic, TopicError};
+use crate::protocol::NodeName;
 
 /// A function's subscription to a topic. It holds no credit of a link. Dropping it unsubscribes.
 #[doc(hidden)]

@@ -1,7 +1,7 @@
 use serde::{Deserialize, Serialize};
-use crate::protocol::Identity;
 
 use super::*;
+use crate::protocol::Identity;
 use crate::transport::MemoryNetwork;
 
 #[derive(Clone, Debug, PartialEq, Message, Serialize, Deserialize)]

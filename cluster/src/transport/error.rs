@@ -6,6 +6,7 @@ use std::{fmt, io};
 use rustls::{AlertDescription, CertificateError};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
+
 use crate::protocol::EndpointError;
 
 /// The error of a failed connection or listener.

@@ -8,10 +8,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-use crate::protocol::Identity;
 
 use super::pipe::{Cut, PipeEnd};
 use super::{CertificateFault, Connection, Incoming, Listener, Transport, TransportError};
+use crate::protocol::Identity;
 
 /// The maximum number of dials that wait to be accepted at one address. Further dials wait for a
 /// free slot. This is the backlog that tokio uses for TCP listeners.

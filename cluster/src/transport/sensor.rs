@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use crate::observe::__private::TcpReading;
 
 use super::tcp::Descriptor;
+use crate::observe::__private::TcpReading;
 
 /// A handle that reads how far a dial has come, and later the counters of its socket.
 #[derive(Clone, Debug, Default)]

@@ -7,23 +7,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+pub(super) use descriptor::Descriptor;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
+use socket::{BurstTracker, Socket};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use crate::protocol::Identity;
 
 use super::{
     AddressError, CertificateFault, Connection, DialOptions, Incoming, Listener, Proof, Sensor,
     Step, Transport, TransportError,
 };
 use crate::certs::{CertifiedName, CertsError, Credentials, Validity};
+use crate::protocol::Identity;
 use crate::tls::TlsConfigs;
-pub(super) use descriptor::Descriptor;
-use socket::{BurstTracker, Socket};
 
 mod connect;
 mod descriptor;

@@ -4,9 +4,9 @@ use std::thread::ThreadId;
 use std::time::Duration;
 
 use umbel_actors::__private::inspect::ThreadsReading;
-use crate::observe::__private::Lateness;
 
 use super::lag::{INTERVAL, LATE_AFTER};
+use crate::observe::__private::Lateness;
 
 /// Time in one poll from which a call is reported.
 const REPORT_AFTER: Duration = Duration::from_secs(5);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use umbel_actors::__private::inspect::Occupant;
+
 use crate::observe::__private::Lateness;
 
 /// Interval of the samples.

@@ -8,8 +8,8 @@ use tokio::sync::Notify;
 use tokio::task::unconstrained;
 use tokio::time::sleep;
 use umbel_actors::Message;
-use umbel_cluster::{ClusterSubscription, Extension, ExtensionHandle, MemoryNetwork, Node};
 use umbel_cluster::protocol::{Identity, NodeId};
+use umbel_cluster::{ClusterSubscription, Extension, ExtensionHandle, MemoryNetwork, Node};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use umbel_actors::{Clock, Message, System, WallClock};
-use umbel_cluster::{MemoryNetwork, Node};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node};
 
 const SOON: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);

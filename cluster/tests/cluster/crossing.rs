@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use umbel_actors::System;
-use umbel_cluster::{MemoryNetwork, Node};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node};
 use umbel_testkit::log::Warnings;
 
 const SOON: Duration = Duration::from_secs(60);

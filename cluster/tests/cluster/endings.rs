@@ -9,11 +9,11 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use umbel_actors::simple::ActorResult;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, AskError, Exit, Message, Reply};
+use umbel_cluster::protocol::{Identity, PeerState};
 use umbel_cluster::{
     Authority, Change, Connection, IssueOptions, Listener, MemoryNetwork, MemoryTransport, Node,
     NodeConfig, RegisterError, TcpTransport, Transport, TransportError,
 };
-use umbel_cluster::protocol::{Identity, PeerState};
 use umbel_testkit::either::Either;
 
 /// A short time, far below the maximum silence after which every failure is noticed.

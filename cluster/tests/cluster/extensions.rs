@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use umbel_cluster::{ExtendError, Extension, ExtensionHandle, MemoryNetwork, Node, PacketError};
 use umbel_cluster::protocol::{Identity, NodeId};
+use umbel_cluster::{ExtendError, Extension, ExtensionHandle, MemoryNetwork, Node, PacketError};
 
 const LONG: Duration = Duration::from_secs(60);
 

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 use umbel_actors::simple::ActorResult;
 use umbel_actors::{Actor, ActorRef, Address, Backoff, Message, Reply, Strategy, Supervisor};
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{
     Change, Health, HealthCheck, HealthConfig, LeastLoaded, MemoryNetwork, Node, Offer, Query,
     RegisterError, ResolveError,
 };
-use umbel_cluster::protocol::Identity;
 use umbel_testkit::either::Either;
 
 /// Time is paused, so it only advances when all tasks are idle.

@@ -7,11 +7,11 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use umbel_actors::codec;
 use umbel_actors::{Clock, WallClock};
-use umbel_cluster::{
-    Authority, Connection, Credentials, IssueOptions, Node, NodeConfig, TcpTransport, Transport,
-};
 use umbel_cluster::protocol::{
     CodecId, Held, Hello, Incarnation, Lane, LinkId, NodeId, Refusal, VersionRange, Welcome,
+};
+use umbel_cluster::{
+    Authority, Connection, Credentials, IssueOptions, Node, NodeConfig, TcpTransport, Transport,
 };
 use umbel_testkit::clock;
 

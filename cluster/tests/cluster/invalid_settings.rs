@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use umbel_cluster::protocol::{Identity, PeersConfigError};
 use umbel_cluster::{
     AddressError, Authority, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeConfig,
     RegisterError, StartError,
 };
-use umbel_cluster::protocol::{Identity, PeersConfigError};
 
 use crate::echo::{Echo, EchoMessage};
 

@@ -11,8 +11,8 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, DeadLetterReason, Message, Reply,
     TellError,
 };
-use umbel_cluster::{MemoryNetwork, Node, NodeConfig};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node, NodeConfig};
 use umbel_testkit::either::Either;
 
 const SOON: Duration = Duration::from_secs(60);

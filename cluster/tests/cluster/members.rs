@@ -8,11 +8,11 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_cluster::protocol::{Endpoint, Identity, MemberState};
 use umbel_cluster::{
     Authority, Dns, IssueOptions, MemberChange, MemoryNetwork, Node, NodeBuilder, SeedSource,
     StartError,
 };
-use umbel_cluster::protocol::{Endpoint, Identity, MemberState};
 use umbel_testkit::log::Warnings;
 
 const SOON: Duration = Duration::from_secs(30);

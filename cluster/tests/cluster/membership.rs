@@ -17,11 +17,11 @@ use futures_util::future::BoxFuture;
 use rustix::process::Signal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
+use umbel_cluster::protocol::{Identity, MemberState};
 use umbel_cluster::{
     Authority, ByteStream, Connection, Credentials, Incoming, IssueOptions, Listener, MemberChange,
     Node, NodeConfig, Overwrite, TcpTransport, Transport, TransportError,
 };
-use umbel_cluster::protocol::{Identity, MemberState};
 
 const CHILD: &str = "UMBEL_TEST_MEMBER";
 

@@ -8,10 +8,10 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Backoff, Exit, Message, Reply,
     Strategy, Supervisor, TellError,
 };
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{
     Authority, Change, IssueOptions, MemoryNetwork, Node, NodeConfig, ResolveError,
 };
-use umbel_cluster::protocol::Identity;
 use umbel_testkit::cluster::patient;
 use umbel_testkit::either::Either;
 use umbel_testkit::size;

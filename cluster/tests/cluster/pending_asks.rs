@@ -13,8 +13,8 @@ use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Message, Reply, System,
 };
-use umbel_cluster::{MemoryNetwork, Node};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node};
 use umbel_testkit::either::Either;
 
 #[derive(Message, Serialize, Deserialize)]

@@ -13,11 +13,11 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{sleep, timeout};
 use umbel_actors::{Message, Overflow};
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{
     ByteStream, ClusterTopic, Connection, Incoming, Listener, MemoryNetwork, MemoryTransport, Node,
     Transport, TransportError,
 };
-use umbel_cluster::protocol::Identity;
 
 use crate::echo::{Echo, EchoRef};
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::timeout;
 use umbel_actors::Address;
+use umbel_cluster::protocol::{Identity, RegistryView};
 use umbel_cluster::{
     ByKey, Change, HealthCheck, LocalFirst, MemoryNetwork, Node, Offer, Pick, Query, Random,
     RoundRobin,
 };
-use umbel_cluster::protocol::{Identity, RegistryView};
 use umbel_testkit::size;
 
 use crate::echo::{Echo, EchoMessage};

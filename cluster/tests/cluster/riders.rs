@@ -11,10 +11,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use umbel_actors::System;
 use umbel_actors::codec;
+use umbel_cluster::protocol::{
+    CodecId, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Refusal,
+};
 use umbel_cluster::{
     MemoryNetwork, MemoryTransport, Node, Ride, Rider, RiderError, StartError, Transport,
 };
-use umbel_cluster::protocol::{CodecId, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Refusal};
 
 use crate::greeting::{Answer, VERSIONS, greet};
 

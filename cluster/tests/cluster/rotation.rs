@@ -12,11 +12,11 @@ use tempfile::TempDir;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use umbel_actors::Reply;
+use umbel_cluster::protocol::{Identity, LinkId, PeerState};
 use umbel_cluster::{
     Authority, CertificateView, CertsError, Credentials, IssueOptions, ListDates, MemoryNetwork,
     Node, NodeConfig, StartError,
 };
-use umbel_cluster::protocol::{Identity, LinkId, PeerState};
 use umbel_testkit::cluster::patient;
 use umbel_testkit::size;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, Node, NodeBuilder, Offer, Query};
 use umbel_cluster::protocol::{Identity, RegistryView};
+use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, Node, NodeBuilder, Offer, Query};
 use umbel_testkit::cluster::patient;
 use umbel_testkit::size;
 

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use umbel_actors::simple::ActorResult;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply, TellError};
-use umbel_cluster::{MemoryNetwork, Node};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node};
 use umbel_testkit::size;
 
 const SOON: Duration = Duration::from_secs(60);

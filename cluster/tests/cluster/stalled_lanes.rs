@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, AskError, Message, Reply, System, TellError, Watch};
-use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Ride, Rider, RiderError};
 use umbel_cluster::protocol::{Identity, Lane};
+use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Ride, Rider, RiderError};
 
 use crate::valve::Valve;
 

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{Message, Overflow};
+use umbel_cluster::protocol::{Identity, Lane};
 use umbel_cluster::{
     ClusterSubscription, ClusterTopic, Connection, Listener, MemoryNetwork, MemoryTransport, Node,
     NodeConfig, Transport, TransportError,
 };
-use umbel_cluster::protocol::{Identity, Lane};
 use umbel_testkit::log::Warnings;
 
 use crate::valve::Valve;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use umbel_actors::Message;
-use umbel_cluster::{MemoryNetwork, Node, NodeBuilder};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node, NodeBuilder};
 
 const SOON: Duration = Duration::from_secs(60);
 

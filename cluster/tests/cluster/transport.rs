@@ -5,8 +5,8 @@ use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, TcpTransport, Transport};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, TcpTransport, Transport};
 use umbel_testkit::transport::{self as conformance, Subject};
 
 mod company;

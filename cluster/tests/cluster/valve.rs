@@ -6,8 +6,8 @@ use futures_util::future::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::watch;
 use umbel_actors::codec::{self, Limits};
-use umbel_cluster::{ByteStream, Connection, Listener, MemoryTransport, Transport, TransportError};
 use umbel_cluster::protocol::{Hello, Identity, Lane};
+use umbel_cluster::{ByteStream, Connection, Listener, MemoryTransport, Transport, TransportError};
 
 const BUFFER_BYTES: usize = 64 << 10;
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel_actors::codec::CODEC_ID;
-use umbel_cluster::{MemoryNetwork, MemoryTransport, Node, NodeBuilder, Observe, Transport};
 use umbel_cluster::observe::schema::{self, Request};
 use umbel_cluster::protocol::{
     CodecId, Held, Identity, Incarnation, Lane, LinkId, NodeId, Refusal, Terms, VersionRange,
 };
+use umbel_cluster::{MemoryNetwork, MemoryTransport, Node, NodeBuilder, Observe, Transport};
 use umbel_testkit::log::Warnings;
 use umbel_testkit::until;
 

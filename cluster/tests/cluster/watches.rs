@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use umbel_actors::simple::ActorResult;
 use umbel_actors::{Actor, ActorRef, Address, Exit, Message, Myself, Reply};
-use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, Node};
 use umbel_cluster::protocol::{Identity, Reason};
+use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, Node};
 use umbel_testkit::either::Either;
 
 #[derive(Message, Serialize, Deserialize)]

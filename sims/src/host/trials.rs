@@ -3,8 +3,8 @@
 use std::any::Any;
 
 use umbel_actors::System;
-use umbel_cluster::{Node, NodeBuilder};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{Node, NodeBuilder};
 
 use super::{Host, address};
 use crate::network::{Place, SimTransport};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::time::interval;
-use umbel_cluster::{Connection, Listener, Transport, TransportError};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{Connection, Listener, Transport, TransportError};
 use umbel_testkit::transport::{self as conformance, Subject};
 
 use super::{Network, Place, SimTransport};

@@ -6,8 +6,8 @@ use std::task::{Context, Poll, Waker};
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, poll_fn};
-use umbel_cluster::{Connection, Incoming, Listener, TransportError};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{Connection, Incoming, Listener, TransportError};
 
 use super::connection::Payload;
 use super::stream::SimStream;

@@ -7,10 +7,10 @@ use std::task::Poll;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, poll_fn};
 use umbel_cluster::__private::Simulation;
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{
     CertificateFault, Connection, DialOptions, Listener, Transport, TransportError,
 };
-use umbel_cluster::protocol::Identity;
 
 use super::connection::{Payload, Refused};
 use super::listener::{Door, SimListener};

@@ -12,8 +12,8 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::Overflow;
 use umbel_actors::storage::DirStorage;
 use umbel_agents::{Action, Agent, AgentError, Agents, FileSessions, Rules, Script};
-use umbel_cluster::{Authority, IssueOptions, Node};
 use umbel_bridges::agents::ClusterAgents;
+use umbel_cluster::{Authority, IssueOptions, Node};
 use umbel_ownership::Ownership;
 use umbel_services::ServiceManager;
 

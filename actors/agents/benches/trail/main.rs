@@ -10,8 +10,8 @@
 mod tampering;
 
 use tokio::time::Instant;
-use umbel_testkit::agents::bench::{Done, Stage, run_parts, size};
 use umbel_agents::trail::{Entry, Trail, TrailOptions};
+use umbel_testkit::agents::bench::{Done, Stage, run_parts, size};
 
 #[tokio::main]
 async fn main() -> Done {

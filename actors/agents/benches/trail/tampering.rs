@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use umbel_actors::System;
 use umbel_actors::storage::DirStorage;
-use umbel_testkit::agents::bench::{Done, size};
 use umbel_agents::trail::{Entry, FolderAnchor, Trail, TrailOptions};
+use umbel_testkit::agents::bench::{Done, size};
 
 const RECORDS: usize = 10_000;
 

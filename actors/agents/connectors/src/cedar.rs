@@ -27,8 +27,8 @@
 //!
 //! This crate switches on serde_json's feature `preserve_order` for the whole program.
 
-mod policies;
 mod labels;
+mod policies;
 mod request;
 mod schema;
 

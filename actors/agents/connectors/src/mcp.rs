@@ -16,9 +16,9 @@ mod credentials;
 mod endpoint;
 mod error;
 mod link;
-mod servers;
 mod pins;
 mod server;
+mod servers;
 mod signatures;
 mod token;
 
@@ -27,9 +27,9 @@ pub use credentials::ClientCredentials;
 pub use endpoint::{McpEndpoint, McpEndpointBuilder};
 pub use error::McpError;
 pub use link::Withheld;
-pub use servers::Mcp;
 pub use pins::Pins;
 pub use server::McpServer;
+pub use servers::Mcp;
 pub use signatures::Signatures;
 pub use umbel_config::secret::Secret;
 

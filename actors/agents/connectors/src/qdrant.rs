@@ -13,7 +13,7 @@
 //! }
 //! ```
 
-mod index;
 mod collection;
+mod index;
 
 pub use collection::{Qdrant, SetupError};

@@ -6,8 +6,6 @@ use std::sync::{Arc, Once, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use umbel_actors::storage::{DirStorage, Storage};
-use crate::trail::__private::{SharedTrail, open_shared, tree};
-use crate::trail::{Entry, FolderAnchor, Trail, TrailOptions};
 
 use super::AgentsBuilder;
 use crate::bus::Bus;
@@ -19,6 +17,8 @@ use crate::runtime::{Halt, Runtime};
 use crate::setup::Setup;
 use crate::shell::parent;
 use crate::spelling::Spelling;
+use crate::trail::__private::{SharedTrail, open_shared, tree};
+use crate::trail::{Entry, FolderAnchor, Trail, TrailOptions};
 use crate::{BoxFuture, FileSessions, Sealing, StartError, StoreError, maintenance, restrictions};
 
 /// Keeps the trail in a store that all nodes share. With a store of sessions, the agents then need no storage.

@@ -7,13 +7,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use crate::trail::__private::digest;
 
 use super::AgentRef;
 use crate::AgentError;
 use crate::feed::{Feed, Progress, is_closed};
 use crate::mail::{Request, Response};
 use crate::router::Router;
+use crate::trail::__private::digest;
 
 /// Maximum time for which one request waits for events. The caller then asks again.
 const POLL: Duration = Duration::from_secs(4);

@@ -18,7 +18,6 @@ use axum::{Json, Router};
 use futures_util::FutureExt;
 use serde_json::{Value, json};
 use umbel_http::__private::CancelAtHangUp;
-use crate::trail::__private::digest;
 
 use self::answer::Failure;
 use self::attempts::Attempts;
@@ -26,6 +25,7 @@ use self::format::Format;
 use self::request::Chat;
 use crate::Agents;
 use crate::handle::{guest_prefix, of_request};
+use crate::trail::__private::digest;
 
 /// Maximum size of a request. The largest attachments need 11 MiB in Base64.
 const REQUEST_BYTES_MAX: usize = 16 << 20;

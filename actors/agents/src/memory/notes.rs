@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::{Clock, WallClock};
-use crate::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
 use umbel_database::__private::{Statements, migrate_own};
 use umbel_database::Database;
 use umbel_database::sqlx::AnyConnection;
@@ -22,6 +21,7 @@ use crate::memory::embedding::{TEXT_BYTES_MAX, embed};
 use crate::memory::operation::fetch;
 use crate::memory::pgvector::PgVector;
 use crate::memory::schema::{Fallible, NOTES, stored, write};
+use crate::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
 
 /// Number of notes in one request to the embedder, and in one transaction.
 const BATCH: usize = 64;

@@ -4,7 +4,6 @@
 //! its note by a foreign key, also if a node without this code removes the note.
 
 use serde_json::json;
-use crate::{BoxFuture, StoreError};
 use umbel_database::__private::{Statements, protect_new_objects};
 use umbel_database::sqlx::{AnyConnection, AssertSqlSafe, Executor, query, query_as, query_scalar};
 use umbel_database::{Database, DatabaseKind};
@@ -12,6 +11,7 @@ use umbel_database::{Database, DatabaseKind};
 use crate::memory::operation::{fetch, transact};
 use crate::memory::schema::{Fallible, stored};
 use crate::memory::{IndexEntry, IndexQuery, Partition, VectorIndex};
+use crate::{BoxFuture, StoreError};
 
 /// Number of matching notes up to which a search compares all of them. The graph would pass many others first.
 const EXACT_MAX: i64 = 1000;

@@ -1,11 +1,11 @@
 //! The tables, and the rules for writing to them.
 
-use crate::{BoxFuture, StoreError};
 use umbel_database::sqlx::{self, AnyConnection};
 use umbel_database::{Database, DatabaseKind, Migration};
 
 pub(crate) use crate::memory::operation::Fallible;
 use crate::memory::operation::transact;
+use crate::{BoxFuture, StoreError};
 
 pub(crate) const SESSIONS: &[Migration] = &[Migration::new(1, "sessions",
     "CREATE TABLE agent_session (agent TEXT PRIMARY KEY, holder TEXT NOT NULL, busy SMALLINT NOT NULL);

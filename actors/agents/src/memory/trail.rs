@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::BoxFuture;
-use crate::trail::__private::SharedSegments;
-use crate::trail::TrailError;
 use umbel_database::__private::{Statements, migrate_own};
 use umbel_database::sqlx::{self, AnyConnection};
 use umbel_database::{Database, OperationError};
 
+use crate::BoxFuture;
 use crate::memory::schema::TRAIL;
+use crate::trail::__private::SharedSegments;
+use crate::trail::TrailError;
 
 /// Selects the next segments, until they have 4 MiB.
 const PAGE: &str = "

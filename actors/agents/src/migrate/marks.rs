@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use umbel_actors::storage::{Storage, StorageError};
+
 use crate::trail::__private::files::{self, path};
 
 /// The end by which the name of the current folder differs from that of the flat one.

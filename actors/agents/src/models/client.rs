@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicU16, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde_json::{Map, Value};
-use crate::__private::is_single_attempt;
-use crate::{About, Answer, BoxFuture, Model, ModelError, ModelRequest, TextSink};
 use umbel_config::secret::Secret;
 
+use crate::__private::is_single_attempt;
 use crate::models::concession::{Concession, Concessions};
 use crate::models::conversation::Conversation;
 use crate::models::endpoint::{Endpoint, EndpointError};
 use crate::models::key::Key;
+use crate::{About, Answer, BoxFuture, Model, ModelError, ModelRequest, TextSink};
 
 /// A model on a server that speaks the protocol `P`. Use it by a name such as [`OpenAi`](crate::models::OpenAi).
 ///

@@ -1,14 +1,14 @@
 //! A request in the form that every server accepts: roles alternate, and names and schemas are plain.
 
 use serde_json::{Map, Value};
+
 use crate::__private::digest;
+use crate::models::concession::{Concession, Concessions};
+use crate::models::schema::portable;
 use crate::{
     About, Answer, Attachment, CachedTokens, ChatMessage, Finish, ModelError, ModelRequest,
     ToolChoice,
 };
-
-use crate::models::concession::{Concession, Concessions};
-use crate::models::schema::portable;
 
 /// The text between two user messages that are sent as one.
 pub(crate) const JOINT: &str = "\n\n[Next message]\n\n";

@@ -5,12 +5,12 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::sleep;
-use crate::{BoxFuture, Embedder, ModelError};
 
 use crate::models::OpenAi;
 use crate::models::endpoint::{Post, RETRY, WAIT_MAX};
 use crate::models::events::{Patience, Progress};
 use crate::models::refusal::excerpt;
+use crate::{BoxFuture, Embedder, ModelError};
 
 const RETRIES_MAX: u32 = 3;
 /// The limit for one request, unless the client has a `start_max`.

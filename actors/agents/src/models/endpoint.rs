@@ -9,13 +9,13 @@ use reqwest::{Client, Response, StatusCode, Url, redirect};
 use serde_json::Value;
 use thiserror::Error;
 use tokio::time::{sleep, timeout};
-use crate::__private::Declared;
-use crate::ModelError;
-use umbel_derive::DebugAsDisplay;
 use umbel_config::secret::{Secret, if_name};
+use umbel_derive::DebugAsDisplay;
 use umbel_supervision::__private::causes;
 use umbel_supervision::Backoff;
 
+use crate::__private::Declared;
+use crate::ModelError;
 use crate::models::events::{Body, Events, Patience, Progress};
 use crate::models::key::Key;
 use crate::models::refusal::{Refusal, Secrets, retry_after};

@@ -10,8 +10,8 @@ use futures_util::{StreamExt, TryStreamExt};
 use serde_json::Value;
 use sse_stream::SseStream;
 use tokio::time::{Instant, timeout};
-use crate::ModelError;
 
+use crate::ModelError;
 use crate::models::refusal::{Refusal, Secrets, excerpt, status_of};
 
 const EVENT_BYTES_MAX: usize = 1 << 20;

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::timeout;
-use crate::{BoxFuture, ModelError};
 use umbel_config::secret::Secret;
+
+use crate::{BoxFuture, ModelError};
 
 const RENEWAL_MAX: Duration = Duration::from_secs(30);
 

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use reqwest::header::HeaderMap;
 use serde_json::Value;
-use crate::ModelError;
 use umbel_config::secret::Secret;
+
+use crate::ModelError;
 
 const EXCERPT_CHARS: usize = 500;
 

@@ -20,9 +20,9 @@ use serde_json::{Value, json};
 use tokio::net::TcpSocket;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use crate::{Model, ModelError};
 
 use crate::models::OpenAi;
+use crate::{Model, ModelError};
 
 /// A server on a free loopback port that serves a model, usually a script, until it is dropped.
 ///

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tracing::Span;
-use crate::trail::Entry;
 
 use super::work::{Work, guarded, mark_failed, unknown};
 use crate::delegate::Errand;
@@ -15,6 +14,7 @@ use crate::outage::Outages;
 use crate::prompt::Tether;
 use crate::retry::Setbacks;
 use crate::session::Change;
+use crate::trail::Entry;
 use crate::turn::{self, Step};
 use crate::{AgentRef, End, Spent};
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, ChildSpec, Message, SpawnOptions};
-use crate::trail::__private::RESTART_AFTER;
 
 use super::Shell;
 use crate::mail::Mail;
 use crate::runtime::Runtime;
 use crate::setup::Setup;
+use crate::trail::__private::RESTART_AFTER;
 use crate::{AgentRef, BoxFuture, Grant};
 
 struct Parent {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use umbel_actors::simple::Context;
-use crate::trail::Entry;
 
 use super::Shell;
 use crate::mail::Request;
+use crate::trail::Entry;
 use crate::{Action, AgentRef, OWN_SPACE, State, StoreError};
 
 /// The beginning of the record that is a copy of an agent's random id.

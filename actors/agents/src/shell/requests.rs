@@ -2,7 +2,6 @@
 
 use serde_json::json;
 use tracing::Span;
-use crate::trail::Entry;
 
 use super::work::{INTERRUPTED, Work};
 use crate::bus::receipt;
@@ -11,6 +10,7 @@ use crate::feed::{Feed, Progress};
 use crate::mail::{Request, Response};
 use crate::session::Change;
 use crate::text::clip;
+use crate::trail::Entry;
 use crate::{AgentError, BoxFuture, PolicyRequest, Prompt, ToolError, Transcript, Verdict};
 
 /// Maximum number of prompts that wait for a turn, and of texts that wait to steer one.

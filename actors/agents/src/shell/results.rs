@@ -1,8 +1,6 @@
 //! The end of a tool call, and the questions to people about one.
 
 use serde_json::Value;
-use crate::trail::__private::digest;
-use crate::trail::Entry;
 
 use super::work::Work;
 use crate::arguments::read;
@@ -13,6 +11,8 @@ use crate::output::RESULT_BYTES_MAX;
 use crate::policy::a_day;
 use crate::session::Change;
 use crate::text::clip;
+use crate::trail::__private::digest;
+use crate::trail::Entry;
 use crate::{ApprovalRequest, Attachment, OnUnknown, ToolError, ToolOutput, ToolResult};
 
 const EVENT_BYTES_MAX: usize = 32 << 10;

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::Empty;
-use crate::trail::Entry;
 
 use super::work::{Work, guarded, mark_failed};
 use crate::arguments::bounded;
@@ -17,6 +16,7 @@ use crate::pool::Pool;
 use crate::retry::Prospect;
 use crate::session::{Change, Omission, StoredAnswer};
 use crate::text::clip;
+use crate::trail::Entry;
 use crate::turn::{Step, afford};
 use crate::window::Window;
 use crate::{About, Answer, End, Finish, Limit, ModelError, ModelRequest, Usage};

@@ -13,7 +13,6 @@ use tokio::time::{Instant, timeout};
 use tracing::field::Empty;
 use tracing::{Instrument, Span};
 use umbel_actors::Address;
-use crate::trail::Entry;
 
 use crate::enforcer::Consent;
 use crate::feed::{Feed, Progress};
@@ -24,6 +23,7 @@ use crate::outage::{Outages, RECOVERY_OF};
 use crate::places::Allotment;
 use crate::retry::Setbacks;
 use crate::session::{Change, Session};
+use crate::trail::Entry;
 use crate::turn::{self, Next, Step};
 use crate::{
     Action, AgentRef, BoxFuture, Budget, PolicyRequest, SessionLog, Spent, State, Status,

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use umbel_actors::storage::{Journal, JournalOptions, OpenMode, Storage};
-use crate::trail::__private::digest;
-use crate::trail::__private::files::{self, path};
 
 use super::marks::Marks;
 use super::{OpenSession, SessionLog, SessionStore, StoreError};
 use crate::BoxFuture;
+use crate::trail::__private::digest;
+use crate::trail::__private::files::{self, path};
 
 /// The default [`SessionStore`]: a file for each agent in the folder `sessions`.
 #[derive(Clone, Debug)]

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use umbel_actors::storage::{Storage, StorageError};
-use crate::trail::__private::files::{self, path};
 
 use crate::migrate;
+use crate::trail::__private::files::{self, path};
 
 /// A file for each of some sessions, named as the session's file.
 ///

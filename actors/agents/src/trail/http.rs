@@ -10,8 +10,8 @@ use futures_util::future::BoxFuture;
 use reqwest::{Client, RequestBuilder, StatusCode, Url, redirect};
 use serde::{Deserialize, Serialize};
 use umbel_actors::supervision::__private::causes;
-use umbel_http::{Bearer, Problem};
 use umbel_config::secret::Secret;
+use umbel_http::{Bearer, Problem};
 
 use crate::trail::{Anchor, Checkpoint, TrailError, Witness};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use umbel_agents::*;
 use umbel_agents::memory::Memory;
+use umbel_agents::*;
 use umbel_testkit::agents::*;
 
 use crate::sqlite;

@@ -2,10 +2,10 @@
 
 use std::future::ready;
 
+use umbel_agents::memory::DatabaseSessions;
 use umbel_agents::*;
 use umbel_database::Database;
 use umbel_database::sqlx::{Executor, query_scalar};
-use umbel_agents::memory::DatabaseSessions;
 use umbel_testkit::agents::*;
 
 use crate::{on_postgres, sqlite};

@@ -1,7 +1,7 @@
 //! Agents that remember and recall notes.
 
-use umbel_agents::*;
 use umbel_agents::memory::Memory;
+use umbel_agents::*;
 use umbel_testkit::agents::*;
 
 use crate::sqlite;

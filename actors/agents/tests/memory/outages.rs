@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tokio::time::{advance, pause, resume, timeout};
+use umbel_agents::memory::{DatabaseSessions, Memory};
 use umbel_agents::*;
 use umbel_database::sqlx::{Executor, query_scalar};
 use umbel_database::{Database, DatabaseOptions};
-use umbel_agents::memory::{DatabaseSessions, Memory};
 use umbel_testkit::agents::*;
 use umbel_testkit::relay::{Moment, Relay};
 

@@ -1,9 +1,9 @@
 //! Notes on a PostgreSQL with the extension pgvector.
 
+use umbel_agents::memory::Memory;
 use umbel_agents::*;
 use umbel_database::Database;
 use umbel_database::sqlx::{AssertSqlSafe, Executor, query_scalar};
-use umbel_agents::memory::Memory;
 use umbel_testkit::agents::*;
 
 use crate::on_server;

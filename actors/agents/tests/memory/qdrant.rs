@@ -5,9 +5,9 @@ mod server;
 use std::time::Duration;
 
 use umbel::qdrant::Qdrant;
+use umbel_agents::memory::Memory;
 use umbel_agents::*;
 use umbel_database::Database;
-use umbel_agents::memory::Memory;
 use umbel_testkit::agents::*;
 
 use self::server::{Fault, KEY, Server};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tokio::task::JoinSet;
+use umbel_agents::memory::{DatabaseSessions, Memory};
 use umbel_agents::*;
 use umbel_database::Database;
 use umbel_database::sqlx::Executor;
-use umbel_agents::memory::{DatabaseSessions, Memory};
 use umbel_testkit::agents::*;
 
 use crate::{on_postgres, sqlite};

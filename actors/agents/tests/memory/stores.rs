@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::path::Path;
 
+use umbel_agents::memory::{DatabaseSessions, Memory};
 use umbel_agents::*;
 use umbel_database::Database;
 use umbel_database::sqlx::Executor;
-use umbel_agents::memory::{DatabaseSessions, Memory};
 use umbel_testkit::agents::*;
 
 use crate::suite::{Kitchen, conforms};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use umbel_agents::memory::Memory;
 use umbel_agents::*;
 use umbel_database::Database;
 use umbel_database::sqlx::{Executor, query_as};
-use umbel_agents::memory::Memory;
 use umbel_testkit::agents::*;
 
 /// An embedder with this number of dimensions, which knows that a pot is a kettle.

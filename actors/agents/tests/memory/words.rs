@@ -2,10 +2,10 @@
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use umbel_agents::memory::Memory;
 use umbel_agents::{Note, Recall};
 use umbel_database::Database;
 use umbel_database::sqlx::query_scalar;
-use umbel_agents::memory::Memory;
 
 #[tokio::test]
 async fn a_large_space_yields_the_notes_that_a_ranking_of_all_would() {

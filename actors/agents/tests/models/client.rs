@@ -3,8 +3,8 @@
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use umbel_agents::*;
 use umbel_agents::models::{Fault, ModelServer, OpenAi};
+use umbel_agents::*;
 use umbel_testkit::agents::*;
 
 use crate::stub::{Stub, call, stream};

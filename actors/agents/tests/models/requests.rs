@@ -136,8 +136,9 @@ async fn null_removes_a_name_of_the_limit_and_the_budget_lowers_the_other() {
         (vec![(new, json!(50))], json!([null, 50])),
     ];
     for (parameters, expected) in cases {
-        let set =
-            |client: umbel_agents::models::OpenAi, (name, it): (&str, Value)| client.parameter(name, it);
+        let set = |client: umbel_agents::models::OpenAi, (name, it): (&str, Value)| {
+            client.parameter(name, it)
+        };
         call(&parameters.into_iter().fold(stub.client.clone(), set)).await.unwrap();
         assert_eq!(json!([stub.last()[old], stub.last()[new]]), expected);
     }

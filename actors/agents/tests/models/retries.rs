@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use umbel_agents::*;
 use umbel_agents::models::{Fault, ModelServer, OpenAi};
+use umbel_agents::*;
 use umbel_testkit::agents::*;
 
 use crate::stub::hi;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
-use umbel_agents::*;
 use umbel_agents::models::{Fault, ModelServer};
+use umbel_agents::*;
 use umbel_testkit::agents::*;
 
 use crate::stub::*;

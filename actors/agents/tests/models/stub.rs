@@ -8,8 +8,8 @@ use axum::{Json, Router};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
-use umbel_agents::*;
 use umbel_agents::models::OpenAi;
+use umbel_agents::*;
 
 pub(crate) struct Stub {
     pub(crate) client: OpenAi,

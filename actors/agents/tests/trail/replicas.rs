@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 use umbel::System;
 use umbel::agents::BoxFuture;
-use umbel_testkit::agents::has;
-use umbel_testkit::log::Warnings;
 use umbel_agents::trail::__private::{SharedSegments, SharedTrail, open_shared};
 use umbel_agents::trail::{Entry, Trail, TrailError, TrailOptions};
+use umbel_testkit::agents::has;
+use umbel_testkit::log::Warnings;
 
 /// Time in which each writer compares its checkpoint with the store.
 const A_ROUND: Duration = Duration::from_secs(32);

@@ -1,8 +1,8 @@
 //! Reports for auditors.
 
 use umbel::agents::Prompt;
-use umbel_testkit::agents::*;
 use umbel_agents::trail::{Query, Report};
+use umbel_testkit::agents::*;
 
 use crate::tampering::written;
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel::http::Bearer;
+use umbel_agents::trail::*;
 use umbel_testkit::agents::*;
 use umbel_testkit::http;
-use umbel_agents::trail::*;
 
 async fn open(place: &Place, segment_bytes: u64) -> Result<Trail, TrailError> {
     let options = TrailOptions {

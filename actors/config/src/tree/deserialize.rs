@@ -8,12 +8,12 @@ use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Unexpected,
     VariantAccess, Visitor,
 };
-use crate::secret::{SECRET, if_name, without_value};
 
 use super::scalar::{self, Guess};
 use super::{Tree, Value};
 use crate::error::{JoinedKey, Problem};
 use crate::place::Place;
+use crate::secret::{SECRET, if_name, without_value};
 
 /// The names that the `toml` crates use to request a date.
 const DATE: (&str, &str) = ("$__toml_private_Datetime", "$__toml_private_datetime");

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::support::{Fixture, Process};
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{Database, DatabaseOptions, MigrateError, Migration};
+
+use crate::support::{Fixture, Process};
 
 const PAIRS: &[Migration] = &[Migration::new(
     1,

@@ -1,12 +1,12 @@
 //! The arguments of the calls that have long lists. Both databases take the same ones.
 
 use serde::{Serialize, Serializer};
-use crate::store::{
-    Commit, LIST_BYTES, Listing, Lookup, Meta, NEVER, Place, Posted, Read, Which, shard_of, shards,
-};
 
 use crate::sql::search::Search;
 use crate::sql::statement::Argument;
+use crate::store::{
+    Commit, LIST_BYTES, Listing, Lookup, Meta, NEVER, Place, Posted, Read, Which, shard_of, shards,
+};
 
 /// The way in which a commit sends its states, messages, answers and events.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use umbel_actors::Traces;
-use crate::__private::FeedProbe;
-use crate::store::{
-    Backlog, Claimed, Commit, Committed, Crashes, Deployment, Erase, Erased, EventRows, Followed,
-    Heads, KeyEvents, KeyRead, LIST_BYTES, Listing, Lookup, Numbers, Overlap, Read, SHARDS, Share,
-    Snapshot, State, Stored, Sweep, Waiting, shard_of,
-};
-use crate::{Store, StoreError, Which};
 
+use crate::__private::FeedProbe;
 use crate::sql::postgres::Access;
 use crate::sql::rows::{self, Row};
 use crate::sql::sqlite::{self, statements};
 use crate::sql::statement::{Argument, Sql};
 use crate::sql::store::SqlStore;
 use crate::sql::{arguments, error, queues};
+use crate::store::{
+    Backlog, Claimed, Commit, Committed, Crashes, Deployment, Erase, Erased, EventRows, Followed,
+    Heads, KeyEvents, KeyRead, LIST_BYTES, Listing, Lookup, Numbers, Overlap, Read, SHARDS, Share,
+    Snapshot, State, Stored, Sweep, Waiting, shard_of,
+};
+use crate::{Store, StoreError, Which};
 
 /// Maximum number of receipts that one sweep deletes.
 const SWEEP_RECEIPTS: usize = 2000;

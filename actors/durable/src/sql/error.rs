@@ -4,6 +4,7 @@ use umbel_database::sqlx::Error;
 use umbel_database::sqlx::postgres::{PgDatabaseError, PgSeverity};
 use umbel_database::{MigrateError, OpenError, OperationError};
 use umbel_derive::DebugAsDisplay;
+
 use crate::StoreError;
 
 /// The reason why a store was not opened. Its text never contains the password.

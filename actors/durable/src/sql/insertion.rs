@@ -4,11 +4,11 @@ use std::hash::{BuildHasher, RandomState};
 
 use futures_util::future::BoxFuture;
 use umbel_database::sqlx::{self, AnyConnection, Executor, PgConnection};
-use crate::Letter;
-use crate::store::{Meta, Posted, shard_of};
 
+use crate::Letter;
 use crate::sql::statement::Argument;
 use crate::sql::store::SqlStore;
+use crate::store::{Meta, Posted, shard_of};
 
 /// The store has no system, so the database supplies the time.
 const ON_SQLITE: &str = "

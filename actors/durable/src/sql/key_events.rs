@@ -5,14 +5,14 @@
 
 use futures_util::TryStreamExt;
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
-use crate::StoreError;
-use crate::store::{EventRow, KeyEvents, KeyRead, shard_of};
 
+use crate::StoreError;
 use crate::sql::error;
 use crate::sql::postgres::{Postgres, SETTINGS};
 use crate::sql::rows::{self, Row};
 use crate::sql::statement::{Argument, Route};
 use crate::sql::store::SqlStore;
+use crate::store::{EventRow, KeyEvents, KeyRead, shard_of};
 
 const BOUNDS: &str = "coalesce((SELECT events FROM umbel_shard WHERE kind = $1 AND shard = $2), 0),
     (SELECT number FROM umbel_event WHERE kind = $1 AND shard = $2 ORDER BY number LIMIT 1)";

@@ -2,8 +2,8 @@
 
 use futures_util::future::BoxFuture;
 use umbel_database::sqlx::{self, Connection, Execute, Executor, PgConnection, Row};
-use crate::Letter;
 
+use crate::Letter;
 use crate::sql::insertion::Insertion;
 use crate::sql::statement::{Argument, Route};
 use crate::sql::store::SqlStore;

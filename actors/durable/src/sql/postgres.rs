@@ -13,13 +13,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_database::Database;
 use umbel_database::sqlx::{AssertSqlSafe, Executor, Row as _};
-use crate::StoreError;
-use crate::store::{Commit, Committed, Read, Snapshot};
 
 pub(crate) use self::connections::Access;
 use self::connections::Connections;
 pub(crate) use self::polls::POLL;
 use self::polls::Polls;
+use crate::StoreError;
 use crate::sql::arguments::Values;
 use crate::sql::error::OpenStoreError;
 use crate::sql::pools::Pools;
@@ -27,6 +26,7 @@ use crate::sql::rows::{self, Lists, Row};
 use crate::sql::search::{Found, Search};
 use crate::sql::statement::{Argument, Route, Statement};
 use crate::sql::{arguments, error};
+use crate::store::{Commit, Committed, Read, Snapshot};
 
 /// Returns the encoding, and the source of a setting that the driver sends when it connects. PgBouncer
 /// drops that setting, so the source is `client` only if no pooler shares the connection.

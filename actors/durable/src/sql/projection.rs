@@ -15,14 +15,14 @@ use umbel_database::__private::has_ended_early;
 use umbel_database::sqlx::{self, AnyConnection, PgConnection, PgPool};
 use umbel_database::{AcquireError, OperationError};
 use umbel_derive::DebugAsDisplay;
-use crate::__private::{oldest_events, reason};
-use crate::{Cursor, Durable, EventsError, Failure, KEY_BYTES_MAX, Page, StoreError};
 
 use self::place::EventPlace;
 use self::target::{Native, Target};
+use crate::__private::{oldest_events, reason};
 use crate::sql::error;
 use crate::sql::statement::{Argument, Sql};
 use crate::sql::store::SqlStore;
+use crate::{Cursor, Durable, EventsError, Failure, KEY_BYTES_MAX, Page, StoreError};
 
 /// The pause of a projection that has seen all events.
 const POLL: Duration = Duration::from_millis(250);

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use crate::__private::{Publication, seen_events};
-use crate::store::{NEVER, SHARDS};
-use crate::{Cursor, StoreError};
 
 use self::statements as sql;
+use crate::__private::{Publication, seen_events};
 use crate::sql::rows::Row;
 use crate::sql::statement::{Argument, Sql};
 use crate::sql::store::SqlStore;
+use crate::store::{NEVER, SHARDS};
+use crate::{Cursor, StoreError};
 
 /// The kind of the receipts whose events must be erased. Their `until` is the time of the next search.
 pub(crate) const PURGED_KIND: &str = "$umbel/purged/1";

@@ -9,12 +9,12 @@ use tokio::time::{Instant, sleep};
 use umbel_database::OperationError;
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
 use umbel_derive::DebugAsDisplay;
-use crate::store::{SHARDS, shards};
-use crate::{Store, StoreError};
 
 use crate::sql::error;
 use crate::sql::statement::{Argument, Sql};
 use crate::sql::store::SqlStore;
+use crate::store::{SHARDS, shards};
+use crate::{Store, StoreError};
 
 /// The time in which a running process shows itself. The longest pause of a projection is half of it.
 const WATCH_FOR: Duration = Duration::from_secs(8);

@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use umbel_database::sqlx::any::AnyRow;
 use umbel_database::sqlx::{AssertSqlSafe, Executor, Row as _};
 use umbel_database::{Database, OperationError};
+
 use crate::store::{
     EventRow, EventRows, LIST_BYTES, Mail, Mailbox, Meta, Read, Receipt, SHARDS, Snapshot, State,
     StoreError, Waiting,

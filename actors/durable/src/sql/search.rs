@@ -10,9 +10,9 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use crate::store::{Read, Share};
 
 use crate::sql::rows::Lists;
+use crate::store::{Read, Share};
 
 /// The number of steps that the shards of a read divide among them. A step to a skipped key does not count.
 const READ_STEPS: usize = 4096;

@@ -12,17 +12,17 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use umbel_database::sqlx::{Executor, Row as _};
 use umbel_database::{Database, OperationError};
-use crate::StoreError;
-use crate::store::{Commit, Committed, Read};
 
 use self::list::{list, lists};
 use self::pool::Failure;
 pub(crate) use self::pool::Pool;
 use self::statements as sql;
+use crate::StoreError;
 use crate::sql::arguments::Values;
 use crate::sql::rows::{Lists, Row};
 use crate::sql::statement::Argument;
 use crate::sql::{arguments, error};
+use crate::store::{Commit, Committed, Read};
 
 /// The database of a write.
 pub(crate) struct Target<'a> {

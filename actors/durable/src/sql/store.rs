@@ -10,10 +10,8 @@ use parking_lot::Mutex;
 use umbel_actors::__private::simulation::{Tables, database_probe, is_simulated};
 use umbel_actors::Traces;
 use umbel_database::{Database, DatabaseKind};
-use crate::__private::{DatabaseProbe, FeedProbe};
-use crate::store::{Deployment, Read};
-use crate::{Store, StoreError};
 
+use crate::__private::{DatabaseProbe, FeedProbe};
 use crate::sql::arguments::Values;
 use crate::sql::error::OpenStoreError;
 use crate::sql::indexes::{self, EventIndexing};
@@ -23,6 +21,8 @@ use crate::sql::postgres::{self, Postgres};
 use crate::sql::search::Searches;
 use crate::sql::statement::Route;
 use crate::sql::{identity, migrate, sqlite};
+use crate::store::{Deployment, Read};
+use crate::{Store, StoreError};
 
 /// The connections of a shared log. The second one serves while the pool checks the first.
 const DEDICATED_CONNECTIONS: u32 = 2;

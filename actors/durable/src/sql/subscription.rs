@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use umbel_database::sqlx::{self, AnyConnection, Executor};
-use crate::StoreError;
-use crate::store::{Meta, SHARDS};
 
+use crate::StoreError;
 use crate::sql::insertion::Insertion;
 use crate::sql::statement::{Argument, Sql};
 use crate::sql::store::SqlStore;
+use crate::store::{Meta, SHARDS};
 
 /// The least time for which a receipt is kept. A former holder may still run its attempt after the mail was deleted.
 const KEEP_RECEIPTS: Duration = Duration::from_secs(24 * 3600);

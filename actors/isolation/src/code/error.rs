@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use crate::confine::StartError;
 use umbel_derive::DebugAsDisplay;
 use umbel_services::Executed;
+
+use crate::confine::StartError;
 
 /// A failure that the code did not cause. The code's own outcome is a [`Done`](crate::code::Done).
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]

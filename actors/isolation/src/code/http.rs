@@ -17,15 +17,15 @@ use serde_json::{Map, Value, json};
 use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use crate::confine::__private::is_private;
+use umbel_config::secret::Secret;
 use umbel_derive::DebugAsDisplay;
 use umbel_http::__private::CancelAtHangUp;
 use umbel_http::{Bearer, BearerError, HttpOptions, HttpServer, Metrics, Routes, StartError};
-use umbel_config::secret::Secret;
 
-use crate::code::runner::QUEUE_WAIT;
 use crate::code::format::{self, Validation, Wishes};
+use crate::code::runner::QUEUE_WAIT;
 use crate::code::{Code, Run, RunError, Streams};
+use crate::confine::__private::is_private;
 
 const BODY_BYTES_MAX: usize = 4 << 20;
 

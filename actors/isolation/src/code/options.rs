@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::confine::HostOptions;
 use umbel_config::secret::Secret;
 
 use crate::code::{Language, RunError};
+use crate::confine::HostOptions;
 
 /// Maximum length of a run's code, of its input as JSON, and of its standard input: 1 MiB each.
 pub const CODE_BYTES_MAX: usize = 1 << 20;

@@ -8,10 +8,10 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use crate::confine::{Host, Spec, StartError, Started, frame};
 
 use crate::code::RunError;
 use crate::code::worker::Report;
+use crate::confine::{Host, Spec, StartError, Started, frame};
 
 const READY_WITHIN: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_secs(10);

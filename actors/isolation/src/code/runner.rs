@@ -11,10 +11,12 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::timeout;
 use umbel_actors::System;
-use crate::confine::{Host, IsolationLayers};
 
 use crate::code::backend::{Backend, Embedded, Faas};
-use crate::code::{CodeOptions, Done, Files, Language, Run, RunError, Streams, SyntaxError, worker};
+use crate::code::{
+    CodeOptions, Done, Files, Language, Run, RunError, Streams, SyntaxError, worker,
+};
+use crate::confine::{Host, IsolationLayers};
 
 /// Maximum time that a run waits for its turn.
 pub(crate) const QUEUE_WAIT: Duration = Duration::from_secs(30);

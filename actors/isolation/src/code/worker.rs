@@ -11,9 +11,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use crate::confine::{Inside, Task, frame};
 
 use crate::code::{Limits, Run, SyntaxError};
+use crate::confine::{Inside, Task, frame};
 
 pub(crate) const TASK: Task = Task { name: "umbel_code", run: work };
 

@@ -9,8 +9,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use umbel_actors::{Backoff, ChildSpec, Strategy, Supervisor, SupervisorRef, System};
-use crate::confine::Host;
 
+use crate::confine::Host;
 use crate::sandboxes::audit::Audit;
 use crate::sandboxes::error::require;
 use crate::sandboxes::store::Store;

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use crate::confine::StartError;
 use umbel_derive::DebugAsDisplay;
 
+use crate::confine::StartError;
 use crate::sandboxes::State;
 
 /// Error returned by operations on sandboxes. Nothing has changed, unless the variant says so.

@@ -250,9 +250,15 @@ async fn create_template(
 ) -> Result<StatusCode, Refusal> {
     // A token for sandboxes must not open the host's files.
     let rule = "readable and image cannot be set over REST: register the template in the program";
-    crate::sandboxes::error::require(new.template.readable.is_empty() && new.template.image.is_none(), rule)?;
+    crate::sandboxes::error::require(
+        new.template.readable.is_empty() && new.template.image.is_none(),
+        rule,
+    )?;
     let rule = "runc and crun cannot be chosen over REST: register the template in the program";
-    crate::sandboxes::error::require(crate::sandboxes::template::is_default_runtime(&new.template.runtime), rule)?;
+    crate::sandboxes::error::require(
+        crate::sandboxes::template::is_default_runtime(&new.template.runtime),
+        rule,
+    )?;
     api.sandboxes.templates().register(&new.name, new.template)?;
     Ok(StatusCode::CREATED)
 }

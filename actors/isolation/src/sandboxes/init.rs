@@ -27,10 +27,10 @@ use rustix::process::{self, Pid, Resource, Rlimit, Signal, WaitOptions};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::{LocalSet, spawn_local};
-use crate::confine::{Inside, Role, Task};
 
 use self::descriptor::Descriptor;
 use self::files::Depth;
+use crate::confine::{Inside, Role, Task};
 use crate::sandboxes::Exit;
 use crate::sandboxes::access::Source;
 use crate::sandboxes::level::launcher;

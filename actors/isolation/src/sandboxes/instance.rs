@@ -14,13 +14,13 @@ use tokio::net::UnixStream;
 use tokio::net::unix::pipe;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
-use crate::confine::{Medium, Process, Role, Spec, StartError, Started, Status, Usage, frame};
 
 pub(crate) use self::image::Image;
+use crate::confine::{Medium, Process, Role, Spec, StartError, Started, Status, Usage, frame};
 use crate::sandboxes::command::OUTPUT_BYTES_MAX;
+use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::link::{Item, Link, Program, Request, Setup, Side, Stream};
 use crate::sandboxes::network::Guard;
-use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::{Command, Done, Exit, Keep, Level, Network, SandboxError, Template};
 
 /// Maximum time of a step that changes a sandbox's state, or of a pause in one that moves an image.

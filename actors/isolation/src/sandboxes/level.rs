@@ -11,12 +11,12 @@ use std::time::Duration;
 use std::{env, fmt};
 
 use serde::{Deserialize, Serialize};
-use crate::confine::{Binary, Host, IsolationLayers, Role, Spec};
 
 use self::container::Runsc;
 use self::launcher::Launch;
 use self::runc::Runc;
 use self::vm::Qemu;
+use crate::confine::{Binary, Host, IsolationLayers, Role, Spec};
 use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::template::tools::NEED_A_CGROUP;
 use crate::sandboxes::{Keep, Network, SandboxError, SandboxesOptions, Template};

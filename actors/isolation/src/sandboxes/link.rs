@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
-use crate::confine::frame;
 
+use crate::confine::frame;
 use crate::sandboxes::access::Source;
 use crate::sandboxes::bandwidth::Pace;
 use crate::sandboxes::command::DIRECTORY;

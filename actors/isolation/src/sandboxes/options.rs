@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use umbel_actors::storage::Storage;
-use crate::confine::HostOptions;
 
+use crate::confine::HostOptions;
 use crate::sandboxes::error::require;
 use crate::sandboxes::{SandboxError, Schedule, Template};
 

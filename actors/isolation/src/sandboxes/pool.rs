@@ -12,9 +12,9 @@ use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 
 pub(crate) use self::fill::Pool;
+use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::sandbox::SandboxMessage;
 use crate::sandboxes::sandbox::actor::Event;
-use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::table::Table;
 use crate::sandboxes::{AuditRecord, Create, SandboxError, SandboxRef, Template};
 

@@ -8,8 +8,8 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
-use crate::confine::__private::is_private;
 
+use crate::confine::__private::is_private;
 use crate::sandboxes::access::Source;
 use crate::sandboxes::channel::{Channel, Reader};
 use crate::sandboxes::link::{CHUNK_BYTES, STREAMS_MAX};

@@ -9,9 +9,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use umbel_actors::SupervisorRef;
 
+use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::instance::{Image, Plan};
 use crate::sandboxes::sandbox::actor::Sandbox;
-use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::store::{Content, Record, Store};
 use crate::sandboxes::table::Entry;
 use crate::sandboxes::{Bandwidth, Keep, SandboxError, SandboxView, State, Template, pool};

@@ -8,12 +8,12 @@ use tokio::time::Instant;
 use umbel_actors::{Address, ChildSpec, Restart, Shutdown, SupervisorRef};
 
 use crate::sandboxes::create::Settings;
+use crate::sandboxes::entrance::{ALL, Shared};
 use crate::sandboxes::instance::{Instance, Plan};
 use crate::sandboxes::network::{Guard, Policy};
 use crate::sandboxes::pool::Pool;
 use crate::sandboxes::sandbox::SandboxMessage;
 use crate::sandboxes::sandbox::actor::Sandbox;
-use crate::sandboxes::entrance::{ALL, Shared};
 use crate::sandboxes::store::Slot;
 use crate::sandboxes::{
     AuditRecord, Create, SandboxError, SandboxRef, SandboxView, State, Template, audit, template,

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use crate::confine::Quota;
 use umbel_config::secret::without_value;
 
 pub use self::library::Templates;
 pub(crate) use self::library::built_in;
+use crate::confine::Quota;
 use crate::sandboxes::command::check_env;
 use crate::sandboxes::error::require;
 use crate::sandboxes::network::Policy;

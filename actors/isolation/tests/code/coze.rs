@@ -6,8 +6,8 @@ use std::time::Duration;
 use axum::{Json, Router};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use umbel_isolation::code::{Code, Ended, Language, Run};
 use umbel_http::{HttpServer, Routes};
+use umbel_isolation::code::{Code, Ended, Language, Run};
 
 use crate::{serving, start};
 

@@ -6,8 +6,8 @@ use axum::Router;
 use axum::http::StatusCode;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use umbel_isolation::code::{Ended, Language, Run, RunError, ServeError, ServeOptions};
 use umbel_http::{HttpServer, Routes};
+use umbel_isolation::code::{Ended, Language, Run, RunError, ServeError, ServeOptions};
 use umbel_services::Executed;
 
 use crate::{occupy, serving, start};

@@ -1,7 +1,9 @@
 //! Uploads, downloads and listings.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use umbel_isolation::sandboxes::{AuditQuery, Exit, FileKind, Keep, SandboxError, SandboxRef, State};
+use umbel_isolation::sandboxes::{
+    AuditQuery, Exit, FileKind, Keep, SandboxError, SandboxRef, State,
+};
 
 use crate::support::{Place, all_bytes, command, everywhere, python, shell, state, until};
 

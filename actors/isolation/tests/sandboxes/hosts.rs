@@ -7,7 +7,9 @@ use std::{env, fs, thread};
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 use umbel_actors::System;
 use umbel_isolation::code::{Code, CodeOptions, Run};
-use umbel_isolation::sandboxes::{Command, Exit, Isolation, Keep, Level, Sandboxes, SandboxesOptions};
+use umbel_isolation::sandboxes::{
+    Command, Exit, Isolation, Keep, Level, Sandboxes, SandboxesOptions,
+};
 use umbel_testkit::skip;
 
 use crate::support::{LONG, Place, command, own_process, passes, python, shell};

@@ -6,7 +6,9 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::{fs, thread};
 
-use umbel_isolation::sandboxes::{Create, Isolation, Level, SandboxError, SandboxRef, Template, Tools};
+use umbel_isolation::sandboxes::{
+    Create, Isolation, Level, SandboxError, SandboxRef, Template, Tools,
+};
 
 use crate::support::{Place, has_tools_or_skips, shell};
 

@@ -12,11 +12,11 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_agents::{AgentError, Agents};
-use crate::modules::__private::Part;
-use crate::modules::{Failure, Registration};
 
 use super::Modules;
 use crate::app::App;
+use crate::modules::__private::Part;
+use crate::modules::{Failure, Registration};
 
 type Make = Arc<dyn Fn(&Agents) -> Router + Send + Sync>;
 

@@ -9,14 +9,14 @@ use tokio::time::Instant;
 use umbel_actors::storage::{DirStorage, Storage, StorageError};
 use umbel_agents::__private::Control;
 use umbel_agents::AgentsBuilder;
-use crate::modules::Failure;
 #[cfg(feature = "cluster-agents")]
 use {
-    umbel_agents::__private::with_shared_trail, umbel_agents::trail::__private::SharedTrail,
-    umbel_bridges::agents::__private::Membership, umbel_agents::memory::__private::trail_segments,
+    umbel_agents::__private::with_shared_trail, umbel_agents::memory::__private::trail_segments,
+    umbel_agents::trail::__private::SharedTrail, umbel_bridges::agents::__private::Membership,
 };
 
 use crate::app::App;
+use crate::modules::Failure;
 use crate::settings::Deployment;
 
 const NEEDS_FEATURE: &str = "agents on several nodes need the feature `cluster-agents`; without it, each node would have its own conversations";
@@ -91,7 +91,8 @@ impl Running {
             if let Some(storage) = &storage {
                 refuse_sessions_in(&**storage).await?;
             }
-            builder = builder.sessions(umbel_agents::memory::DatabaseSessions::open(app.database()).await?);
+            builder = builder
+                .sessions(umbel_agents::memory::DatabaseSessions::open(app.database()).await?);
         }
         builder = match (storage, secret) {
             (Some(storage), _) => builder.storage(storage),

@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 use umbel_actors::storage::{Entry, OpenMode, Storage, StorageError, StorageFile, StoragePath};
 use umbel_agents::trail::__private::files;
+
 use crate::modules::Failure;
 
 type Pending<T> = BoxFuture<'static, Result<T, StorageError>>;

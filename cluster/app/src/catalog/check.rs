@@ -8,8 +8,6 @@ use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 use umbel_database::sqlx::AnyConnection;
 use umbel_database::{Database, DatabaseKind, DatabaseUrl};
-use crate::modules::__private::register_only;
-use crate::modules::{DatabaseConfig, Failure};
 
 use super::review::{Program, Review, Stage};
 use super::rows::{self, Rows};
@@ -17,6 +15,8 @@ use super::{Catalog, refusal};
 use crate::builder::AppBuilder;
 use crate::closing::Closing;
 use crate::error::AppError;
+use crate::modules::__private::register_only;
+use crate::modules::{DatabaseConfig, Failure};
 use crate::progress::Progress;
 use crate::settings::{Deployment, Place, Settings};
 use crate::start::{assemble, plan};

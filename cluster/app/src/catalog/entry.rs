@@ -5,9 +5,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use umbel_actors::__private::rendezvous::place;
-use umbel_durable::Durable;
 use umbel_actors::shapes::shape::Type;
 use umbel_actors::shapes::trace;
+use umbel_durable::Durable;
 
 use super::defaults;
 use super::reading::Role;

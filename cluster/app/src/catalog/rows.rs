@@ -4,15 +4,15 @@
 
 use std::collections::BTreeMap;
 
+use umbel_actors::shapes::shape::word;
 use umbel_database::__private::{Statements, begin_long_operation};
 use umbel_database::sqlx::AnyConnection;
 use umbel_database::{AcquireError, Database, DatabaseKind, Transaction};
-use crate::modules::Failure;
-use umbel_actors::shapes::shape::word;
 
 use super::entry::{Entry, Name};
 use super::indexes::Index;
 use super::review::{Change, Entries, Program, Review, Stage, Usage};
+use crate::modules::Failure;
 use crate::stored::{inbox_kind, topic_kind};
 
 const KIND: &str = "$umbel/catalog/1";

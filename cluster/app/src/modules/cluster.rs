@@ -43,11 +43,11 @@
 
 mod events;
 
-use umbel_cluster::Node;
-use umbel_bridges::services::ClusterDirectory;
-use crate::modules::RuntimeBuilder;
-
 pub use events::ClusterEvents;
+use umbel_bridges::services::ClusterDirectory;
+use umbel_cluster::Node;
+
+use crate::modules::RuntimeBuilder;
 
 /// Runs a runtime on a node.
 pub trait OnNode {

@@ -58,7 +58,9 @@ use crate::modules::error::{LoadError, ReplaceError, UnloadError};
 use crate::modules::events::Events;
 use crate::modules::module::{Factory, Module};
 use crate::modules::options::Dependents;
-use crate::modules::view::{Ended, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState, ModuleView};
+use crate::modules::view::{
+    Ended, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState, ModuleView,
+};
 
 /// A set of running modules, each with a supervisor of its own, started in dependency order. Cheap to clone.
 ///

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use umbel_cluster::{Dns, Node, NodeBuilder, Observe};
 use umbel_cluster::hosting::{CertificateFiles, Host, HostBuilder};
-use crate::modules::__private::ClusterSection;
+use umbel_cluster::{Dns, Node, NodeBuilder, Observe};
 use umbel_ownership::{Ownership, OwnershipBuilder};
 
 use crate::error::AppError;
+use crate::modules::__private::ClusterSection;
 use crate::settings::{Deployment, Place, Settings, SimulatedDatabase};
 
 /// Pods that start together enter DNS one after the other, so it is asked often.

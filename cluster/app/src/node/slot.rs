@@ -8,8 +8,8 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use umbel_cluster::{NodeName, SeedSource};
 use umbel_cluster::protocol::Endpoint;
+use umbel_cluster::{NodeName, SeedSource};
 
 use crate::error::AppError;
 use crate::settings::Settings;

@@ -11,8 +11,8 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use umbel_derive::DebugAsDisplay;
-use umbel_durable::{REQUEST_DEADLINE, StoreError};
 use umbel_durable::sql::__private_sql::{Goal, Standing};
+use umbel_durable::{REQUEST_DEADLINE, StoreError};
 
 use crate::app::App;
 

@@ -12,10 +12,10 @@ use umbel_actors::__private::rendezvous::place;
 use umbel_database::DatabaseKind;
 use umbel_database::sqlx::AnyConnection;
 use umbel_durable::sql::__private_sql::Subscription;
-use crate::modules::ModuleContext;
 use umbel_services::Failure;
 
 use crate::app::App;
+use crate::modules::ModuleContext;
 
 /// The time for a handler's SQL on SQLite. All durable actors and the cluster's leases wait meanwhile.
 const SQLITE_WITHIN: Duration = Duration::from_secs(1);

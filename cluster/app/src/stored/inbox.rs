@@ -9,8 +9,8 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument, Span};
 use umbel_actors::System;
-use umbel_durable::{self as durable, Durable, Turn};
 use umbel_durable::sql::__private_sql::Subscription;
+use umbel_durable::{self as durable, Durable, Turn};
 use umbel_services::Failure;
 
 use super::delivery::{Delivery, Subscriber};

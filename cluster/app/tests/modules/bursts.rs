@@ -8,12 +8,12 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
-
-use crate::support::until;
 use umbel_app::modules::{
     Event, EventError, EventOptions, Failure, Module, ModuleContext, Registration, Runtime,
     WhenFull,
 };
+
+use crate::support::until;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Numbered {

@@ -7,7 +7,9 @@ use axum::Router;
 use axum::routing::get;
 use serde::{Deserialize, Serialize};
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply};
-use umbel_app::modules::{Dependents, Event, Failure, Module, ModuleContext, Registration, Runtime};
+use umbel_app::modules::{
+    Dependents, Event, Failure, Module, ModuleContext, Registration, Runtime,
+};
 use umbel_app::modules::{HttpConfig, UnloadError};
 use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
 

@@ -1,11 +1,12 @@
 //! Tests of a runtime's configuration from a file and the environment.
 
-use crate::support::{Ask, Log, TestModule};
 use serde::Deserialize;
 use umbel_app::modules::{
     ConfigFormat, Failure, Module, ModuleState, Registration, Runtime, RuntimeConfig,
 };
 use umbel_services::CallError;
+
+use crate::support::{Ask, Log, TestModule};
 
 #[derive(Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields)]

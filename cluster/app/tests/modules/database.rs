@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use umbel_database::{Database, Migration, sqlx};
 use umbel_app::modules::{
     ConfigFormat, Failure, Module, ModuleContext, Needs, Registration, Runtime, RuntimeConfig,
 };
+use umbel_database::{Database, Migration, sqlx};
 
 const CATALOG: &[Migration] = &[
     Migration::new(1, "items", "CREATE TABLE item (name TEXT PRIMARY KEY, cents BIGINT NOT NULL)"),

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::support::{Log, Placed, until};
 use umbel_app::modules::{Event, Failure, Module, ModuleContext, Registration, Runtime};
+
+use crate::support::{Log, Placed, until};
 
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
 struct Other;

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::{Fault, Log, TestModule, short_timeouts, until};
 use axum::Router;
 use axum::routing::get;
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use umbel_app::modules::{Dependents, Failure, HttpConfig, Module, ModuleContext, Runtime};
+
+use crate::support::{Fault, Log, TestModule, short_timeouts, until};
 
 const SOON: Duration = Duration::from_secs(5);
 

@@ -3,8 +3,8 @@
 use std::io;
 
 use serde_json::Value;
-use umbel_database::{Database, DatabaseOptions, DatabaseUrl};
 use umbel_app::modules::{Failure, HttpConfig, Module, ModuleContext, Runtime};
+use umbel_database::{Database, DatabaseOptions, DatabaseUrl};
 use umbel_testkit::log::Warnings;
 
 const HIDDEN: &str = "its check has failed: see the log of the process";

@@ -4,9 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::{
-    Ask, AskOther, Fault, Log, Placed, STARTUP_FAULTS, TestModule, short_timeouts, until,
-};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval};
 use umbel_actors::System;
@@ -14,6 +11,10 @@ use umbel_app::modules::{
     Change, Dependents, LoadError, Module, ModuleContext, Registration, ReplaceError, Runtime,
 };
 use umbel_app::modules::{Failure, RuntimeBuilder};
+
+use crate::support::{
+    Ask, AskOther, Fault, Log, Placed, STARTUP_FAULTS, TestModule, short_timeouts, until,
+};
 
 fn shop(log: &Log) -> RuntimeBuilder {
     let (ordering, catalog) = (log.clone(), log.clone());

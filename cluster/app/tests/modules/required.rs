@@ -1,8 +1,11 @@
 //! Tests of required modules that do not run in this process.
 
-use crate::support::{Log, TestModule};
-use umbel_app::modules::{ConfigFormat, LoadError, ModuleState, Runtime, RuntimeBuilder, RuntimeConfig};
+use umbel_app::modules::{
+    ConfigFormat, LoadError, ModuleState, Runtime, RuntimeBuilder, RuntimeConfig,
+};
 use umbel_services::LocalDirectory;
+
+use crate::support::{Log, TestModule};
 
 /// Returns a runtime of two modules. `ordering` requires `payment`.
 fn shop(config: &str) -> RuntimeBuilder {

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::support::Ask;
-use umbel_database::{Database, DatabaseUrl, Migration};
 use umbel_app::modules::{
     Dependents, Failure, Module, ModuleContext, Registration, ReplaceError, Runtime, RuntimeOptions,
 };
+use umbel_database::{Database, DatabaseUrl, Migration};
 use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
+
+use crate::support::Ask;
 
 /// A service that works, or one that is unhealthy and fails all calls.
 struct Till {

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use crate::support::fragile::{Fail, FragileModule, fail_actor};
-use crate::support::{
-    Ask, AskOther, Fault, Log, Placed, STARTUP_FAULTS, TestModule, short_timeouts, until,
-};
 use umbel_actors::Backoff;
 use umbel_actors::supervision::{EventKind, Intensity, Observed};
 use umbel_app::modules::Failure;
 use umbel_app::modules::{
     Change, Dependents, Ended, LoadError, Module, ModuleState, OfferError, Registration, Runtime,
     RuntimeOptions, UnloadError,
+};
+
+use crate::support::fragile::{Fail, FragileModule, fail_actor};
+use crate::support::{
+    Ask, AskOther, Fault, Log, Placed, STARTUP_FAULTS, TestModule, short_timeouts, until,
 };
 
 const SOON: Duration = Duration::from_secs(60);

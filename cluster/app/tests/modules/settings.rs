@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::{Log, TestModule};
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use serde::Deserialize;
@@ -11,6 +10,8 @@ use umbel_app::modules::{
     BuildError, ConfigError, ConfigFormat, Failure, Module, ModuleContext, Runtime, RuntimeConfig,
     Secret,
 };
+
+use crate::support::{Log, TestModule};
 
 const ADMIN: &str = "[http]\nlisten = \"127.0.0.1:0\"\n[http.admin]\nlisten = \"127.0.0.1:0\"\n";
 const ADMIN_YAML: &str = "http:\n  listen: 127.0.0.1:0\n  admin:\n    listen: 127.0.0.1:0\n";

@@ -1,9 +1,9 @@
 //! Tests of what a runtime requires from its environment when it starts.
 
-use umbel_database::Database;
 use umbel_app::modules::{
     ConfigFormat, Module, Needs, Runtime, RuntimeBuilder, RuntimeConfig, StartRuntimeError,
 };
+use umbel_database::Database;
 
 /// A module that uses the database but has no migrations.
 struct Reader;

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::fragile::{Fail, FailingActor};
-use crate::support::until;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message};
 use umbel_app::modules::{Failure, Module, ModuleContext, Registration, Runtime};
+
+use crate::support::fragile::{Fail, FailingActor};
+use crate::support::until;
 
 #[derive(Message, Clone)]
 struct Tick;

@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::fragile::{Fail, FragileModule, fail_instance};
-use crate::support::{Ask, Fault, Log, TestModule, short_timeouts, until};
 use futures_util::future::BoxFuture;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, System};
 use umbel_app::modules::{
@@ -14,6 +12,9 @@ use umbel_app::modules::{
 use umbel_services::{
     CallOptions, Directory, DirectoryError, Follow, LocalDirectory, ServiceHost, ServiceView,
 };
+
+use crate::support::fragile::{Fail, FragileModule, fail_instance};
+use crate::support::{Ask, Fault, Log, TestModule, short_timeouts, until};
 
 const SOON: Duration = Duration::from_secs(10);
 

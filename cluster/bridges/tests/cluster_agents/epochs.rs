@@ -6,10 +6,10 @@ use futures_util::future::join_all;
 use umbel::database::Database;
 use umbel::memory::DatabaseSessions;
 use umbel_agents::*;
-use umbel_cluster::{MemoryNetwork, Node};
 use umbel_bridges::agents::ClusterAgents;
-use umbel_ownership::Ownership;
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node};
+use umbel_ownership::Ownership;
 use umbel_testkit::agents::*;
 
 type Stored<'a, T> = BoxFuture<'a, Result<T, StoreError>>;

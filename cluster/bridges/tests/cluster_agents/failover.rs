@@ -7,10 +7,10 @@ use umbel::database::Database;
 use umbel::memory::DatabaseSessions;
 use umbel_agents::trail::{FolderAnchor, Reader};
 use umbel_agents::*;
-use umbel_cluster::{MemoryNetwork, Node};
 use umbel_bridges::agents::{ClusterAgents, NodeAnchors};
-use umbel_ownership::Ownership;
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node};
+use umbel_ownership::Ownership;
 use umbel_testkit::agents::*;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];

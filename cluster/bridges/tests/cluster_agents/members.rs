@@ -6,10 +6,10 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use umbel_actors::{Message, Reply};
 use umbel_agents::{AgentsBuilder, FileSessions};
-use umbel_cluster::{MemoryNetwork, Node};
 use umbel_bridges::agents::ClusterAgents;
-use umbel_ownership::{Entities, Entity, EntityContext, EntityOptions, Ownership};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node};
+use umbel_ownership::{Entities, Entity, EntityContext, EntityOptions, Ownership};
 use umbel_testkit::agents::*;
 
 /// The request to an agent, as it is on a link.

@@ -1,8 +1,8 @@
 //! Agents whose shards move as planned.
 
 use umbel_agents::*;
-use umbel_cluster::MemoryNetwork;
 use umbel_bridges::agents::ClusterAgents;
+use umbel_cluster::MemoryNetwork;
 use umbel_testkit::agents::*;
 
 use crate::members::Member;

@@ -2,10 +2,10 @@
 
 use tokio::time::sleep;
 use umbel_agents::*;
-use umbel_cluster::{MemoryNetwork, Node};
 use umbel_bridges::agents::ClusterAgents;
-use umbel_ownership::Ownership;
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node};
+use umbel_ownership::Ownership;
 use umbel_testkit::agents::*;
 
 async fn alone(kind: Agent) -> (ClusterAgents, Place) {

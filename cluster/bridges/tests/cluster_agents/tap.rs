@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split};
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{Connection, Listener, Transport, TransportError};
 use umbel_cluster::{MemoryNetwork, MemoryTransport, Node};
-use umbel_cluster::protocol::Identity;
 
 use crate::members::Member;
 

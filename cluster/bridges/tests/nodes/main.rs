@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use umbel_cluster::{Identity, MemoryNetwork, Node};
 use umbel_bridges::services::ClusterDirectory;
+use umbel_cluster::{Identity, MemoryNetwork, Node};
 use umbel_services::{
     Cache, CacheOptions, CallError, CallOptions, Chain, ConfigFormat, Executed, HostOptions,
     Hosted, Middleware, Policy, ServiceManager, ServiceOptions, ServicesConfig,

@@ -1,7 +1,7 @@
 //! Tests of services on two nodes that wait for each other.
 
-use umbel_cluster::Node;
 use umbel_bridges::services::ClusterDirectory;
+use umbel_cluster::Node;
 use umbel_services::{HostOptions, ServiceManager};
 use umbel_testkit::cluster::Cluster;
 use umbel_testkit::services::guide::{self, Running, Visit, names};

@@ -13,8 +13,8 @@ use axum::routing::post;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use umbel_actors::System;
-use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Overwrite};
 use umbel_bridges::services::ClusterDirectory;
+use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Overwrite};
 use umbel_services::{
     CallContext, CallOptions, Failure, Handle, Method, Methods, Service, ServiceHost,
     ServiceManager,

@@ -8,7 +8,6 @@ use serde::Serialize;
 use tokio::time::Instant;
 use umbel_cluster::observe::text::number;
 use umbel_cluster::protocol::NodeName;
-use crate::screens::{Ledger, dollars};
 
 pub(super) use self::account::hold;
 use self::bank::{Audit, Bank};
@@ -17,6 +16,7 @@ use crate::demo::story::Fault;
 use crate::demo::worker::{Workers, temporary_folder};
 use crate::demo::{DemoArgs, Screen};
 use crate::failure::Failure;
+use crate::screens::{Ledger, dollars};
 
 mod account;
 mod bank;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use umbel_cluster::{Discovery, Node, RoundRobin};
 use umbel_cluster::observe::text::count;
 use umbel_cluster::protocol::NodeName;
+use umbel_cluster::{Discovery, Node, RoundRobin};
 
 use crate::demo::cluster::{Answer, ask};
 use crate::demo::live::{Live, OPEN_MAX, Subject};

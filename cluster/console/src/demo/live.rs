@@ -7,12 +7,12 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use umbel_cluster::Observer;
 use umbel_cluster::observe::schema::Severity;
 use umbel_cluster::protocol::NodeName;
-use crate::screens::{Client, Dashboard};
 
 use crate::demo::DemoArgs;
 use crate::demo::story::{Fault, PAUSE, Plot, Progress, Story, Wording};
 use crate::demo::worker::Workers;
 use crate::failure::Failure;
+use crate::screens::{Client, Dashboard};
 
 const KILL_AFTER: Duration = Duration::from_secs(15);
 

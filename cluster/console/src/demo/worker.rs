@@ -15,8 +15,8 @@ use tempfile::TempDir;
 use tokio::process::{Child, ChildStdin, Command};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Message, Reply, Strategy, Supervisor};
-use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Observe, Overwrite, Permission};
 use umbel_cluster::protocol::NodeName;
+use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Observe, Overwrite, Permission};
 
 use crate::demo::tally::Tally;
 use crate::demo::{DemoArgs, Screen, accounts};

@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
+use umbel_cluster::observe::text::{clean, count};
 use umbel_durable::sql::__private_sql::{RetireError, Retirement};
 use umbel_durable::sql::SqlStore;
-use umbel_cluster::observe::text::{clean, count};
 
 use super::{confirm, open};
 use crate::failure::Failure;

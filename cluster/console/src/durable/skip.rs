@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use umbel_cluster::observe::text::clean;
 use umbel_durable::sql::__private_sql::{EventPlace, Skip};
 use umbel_durable::sql::SqlStore;
-use umbel_cluster::observe::text::clean;
 
 use super::{confirm, open};
 use crate::failure::Failure;

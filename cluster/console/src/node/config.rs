@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
+use umbel_cluster::hosting::{CertificateFiles, Host, HostBuilder};
 use umbel_cluster::{ListDates, Node, NodeBuilder, NodeConfig, Observe, Permission};
 use umbel_config::{ConfigError, ConfigReader, Source, environment, read_text};
-use umbel_cluster::hosting::{CertificateFiles, Host, HostBuilder};
 
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};

@@ -11,7 +11,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use umbel_actors::storage::DirStorage;
 use umbel_actors::{Signals, System};
 use umbel_http::{HttpOptions, HttpServer, Routes, Secret};
-use umbel_isolation::sandboxes::{SandboxError, Sandboxes, SandboxesOptions, Schedule, Template, Tools};
+use umbel_isolation::sandboxes::{
+    SandboxError, Sandboxes, SandboxesOptions, Schedule, Template, Tools,
+};
 
 use super::{SandboxesCommand, ServeArgs};
 use crate::failure::Failure;

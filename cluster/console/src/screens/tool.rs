@@ -7,9 +7,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use futures_util::future::LocalBoxFuture;
 use umbel_actors::{Signal, WallClock};
-use umbel_config::parse_duration;
 use umbel_cluster::observe::schema::{Answer, Request, Time};
 use umbel_cluster::observe::text::{clean, count, quoted};
+use umbel_config::parse_duration;
 
 use crate::screens::client::{Client, Stop};
 use crate::screens::dashboard::{Dashboard, Options};

@@ -12,7 +12,9 @@ mod why;
 use umbel_cluster::observe::schema::{Answer, Data, Finding, Member, Request};
 use umbel_cluster::observe::text::{count, number};
 
-use crate::screens::screen::{Body, Cell, Chart, Row, Screen, Section, Tone, VIEWS, chart, soft, text};
+use crate::screens::screen::{
+    Body, Cell, Chart, Row, Screen, Section, Tone, VIEWS, chart, soft, text,
+};
 
 /// Returns the screen for an answer.
 pub(crate) fn screen(request: &Request, answer: &Answer) -> Screen {

@@ -11,9 +11,9 @@ use umbel::agents::{
     Action, Agent, Agents, AgentsConfig, Condition, FileSessions, Prompt, Sealing,
 };
 use umbel::cluster_agents::ClusterAgents;
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Permission};
 use umbel_ownership::Ownership;
-use umbel_cluster::protocol::Identity;
 use umbel_testkit::agents::{Place, desk, has, lenient, obedient};
 
 use crate::shop::MARKUP;

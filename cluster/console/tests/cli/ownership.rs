@@ -13,9 +13,9 @@ use tokio::runtime::Runtime;
 use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::storage::DirStorage;
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Permission};
 use umbel_ownership::{Entity, EntityContext, EntityOptions, Ownership};
-use umbel_cluster::protocol::Identity;
 
 use crate::shop::MARKUP;
 use crate::support::{DEADLINE, Running, http, run, stderr, stdout, umbel, until, until_text};

@@ -11,8 +11,8 @@ use tokio::runtime::Runtime;
 use umbel_actors::__private::inspect::{View, ViewRow};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{ChildSpec, DeadLetter, DeadLetterReason, Message, Strategy, Supervisor};
-use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Offer, Permission};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Offer, Permission};
 
 use crate::support::{Running, run, stderr, stdout, umbel, until_text};
 

@@ -1,9 +1,9 @@
 //! `umbel durable skip`.
 
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
+use umbel_durable::sql::SqlStore;
 use umbel_durable::store::{Deployment, shard_of};
 use umbel_durable::{Cursor, Store, serde_json};
-use umbel_durable::sql::SqlStore;
 use umbel_testkit::postgres::Server;
 
 use crate::support::{run, stderr, stdout, umbel};

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::time::sleep;
 use umbel::modules::{Failure, Module, Registration, Runtime, RuntimeOptions};
 use umbel::{Backoff, System};
-use umbel_cluster::{MemoryNetwork, Node, Observe};
 use umbel_cluster::observe::schema::{Answer, Finding, Request, Severity};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node, Observe};
 use umbel_testkit::clock::Paused;
 
 const SECOND: Duration = Duration::from_secs(1);

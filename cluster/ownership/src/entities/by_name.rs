@@ -17,13 +17,13 @@ use tokio::time::timeout;
 use umbel_actors::__private::methods::{Asking, EntityPath, Route, owner};
 use umbel_actors::methods::{Error, Keyed};
 use umbel_actors::{ASK_DEADLINE, AskError, RemoteMessage, System};
-use crate::grants::{Kind, Name};
 
 use super::encoding;
 use super::key::{KEY_BYTES_MAX, Key};
 use super::reference::Reference;
 use super::router::Router;
 use super::sender::Sender;
+use crate::grants::{Kind, Name};
 use crate::holding::AnyFamily;
 use crate::holding::shared::Shared;
 

@@ -23,6 +23,7 @@ use umbel_actors::__private::after;
 use umbel_actors::__private::owned::FencingScope;
 use umbel_actors::__private::{deadlock, rendezvous};
 use umbel_actors::MAILBOX_CAPACITY;
+
 use crate::grants::Name;
 
 /// Number of groups of keys for which a sender can see without a lock that they have no gate.

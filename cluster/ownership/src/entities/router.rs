@@ -11,12 +11,12 @@ use umbel_actors::__private::methods::Asking;
 use umbel_actors::__private::task;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{AskError, Reply, TellError};
-use crate::grants::{Key, Name};
 
 use super::gates::{Entry, Gate, Gates, Room, Wait};
 use super::key::{AnyKey, SharedKey, shard_by};
 use super::message::BoxedMessage;
 use super::snapshot::Snapshot;
+use crate::grants::{Key, Name};
 use crate::holding::Holder;
 use crate::holding::shared::Shared;
 

@@ -15,7 +15,6 @@ use umbel_actors::__private::after;
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::__private::task;
 use umbel_actors::wire::Deliver;
-use crate::grants::Name;
 
 use super::arrival;
 use super::census::Ledger;
@@ -30,6 +29,7 @@ use super::scheduler::{Call, Scheduler};
 use super::settings::Settings;
 use super::shard::Shard;
 use super::snapshot::Codec;
+use crate::grants::Name;
 use crate::holding::census::Census;
 use crate::holding::shared::Shared;
 use crate::holding::{AnyFamily, Fate, Holding, Lapse, Order, Outcome, Runner, Transfer};

@@ -7,13 +7,13 @@ use futures_util::future::BoxFuture;
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{ASK_DEADLINE, Address, AskError, RemoteMessage, Reply, TellError};
-use crate::grants::Name;
 
 use super::gates::Wait;
 use super::key::{AnyKey, Key};
 use super::mail::{Mail, Notice};
 use super::message::BoxedMessage;
 use super::router::{HeldShard, Request, Router};
+use crate::grants::Name;
 use crate::holding::shared::Shared;
 
 /// The sender to all entities of one name, whatever type runs them.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use umbel_actors::__private::after;
 use umbel_actors::MAILBOX_CAPACITY;
-use crate::grants::SHARDS_MAX;
 
 use super::remembered::AnyKeyStore;
 use crate::error::OwnershipError;
+use crate::grants::SHARDS_MAX;
 use crate::holding::Lapse;
 use crate::holding::shared::Shared;
 

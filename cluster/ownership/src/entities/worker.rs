@@ -16,7 +16,6 @@ use umbel_actors::__private::owned::Grant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::wire::Deliver;
 use umbel_actors::{RemoteMessage, Restart, Shutdown};
-use crate::grants::Name;
 
 use super::by_name::family;
 use super::encoding;
@@ -31,6 +30,7 @@ use super::runner::{EntityType, LocalWorker};
 use super::scheduler::{Call, Scheduler, Tick};
 use super::sender::Sender;
 use super::settings::Settings;
+use crate::grants::Name;
 use crate::holding::shared::Shared;
 use crate::holding::{AnyFamily, Holding};
 use crate::supervised::{STOP_TIME_MIN, Supervised};

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use umbel_derive::DebugAsDisplay;
 use umbel_cluster::protocol::{Incarnation, NodeName};
+use umbel_derive::DebugAsDisplay;
 
 use crate::grants::facts::Setting;
 use crate::grants::row::{Ending, Key, Kind, Name, Policy, SessionId};

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use self::checks::Checks;
 use crate::grants::command::Command;
-use crate::grants::table::Grants;
 use crate::grants::row::{Kind, Row, SessionId};
+use crate::grants::table::Grants;
 
 /// Minimum time for which a defect must last. Nodes notice the end of a common outage at different times.
 const LASTING_MIN: Duration = Duration::from_secs(5);

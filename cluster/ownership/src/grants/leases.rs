@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::grants::command::Command;
-use crate::grants::table::Grants;
 use crate::grants::row::SessionId;
+use crate::grants::table::Grants;
 
 /// The shortest time between two proofs that can be a gap. It spares most proofs a look at all sessions.
 const GAP_MIN: Duration = Duration::from_millis(400);

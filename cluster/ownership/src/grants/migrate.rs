@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::grants::command::{Changed, Command, Refusal};
 use crate::grants::facts::Facts;
-use crate::grants::table::Grants;
 use crate::grants::row::{Key, Row, SessionId};
 use crate::grants::session::Session;
+use crate::grants::table::Grants;
 
 /// A snapshot of format 1. It has no facts, because its notes and labels stand for them.
 #[derive(Debug, Serialize, Deserialize)]

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use crate::grants::command::Command;
-use crate::grants::table::Grants;
 use crate::grants::row::{Ending, Key, Kind, Name, SessionId};
+use crate::grants::table::Grants;
 
 /// The beginning of the name of a withdrawal, with the version of its format.
 const WITHDRAWN: &str = "$umbel/note/withdrawn/1/";

@@ -15,8 +15,8 @@ use self::draft::{Draft, Pool};
 use self::quarantine::Quarantine;
 use crate::grants::command::Command;
 use crate::grants::fitness::Verdicts;
-use crate::grants::table::Grants;
 use crate::grants::row::{Kind, SessionId};
+use crate::grants::table::Grants;
 
 /// Time without a change of the nodes that offer a kind after which its rows are rebalanced.
 const CALM: Duration = Duration::from_secs(10);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::grants::command::Command;
-use crate::grants::table::Grants;
 use crate::grants::row::{Ending, Key, Kind, Purpose, Row, SessionId};
+use crate::grants::table::Grants;
 use crate::grants::terms::Offer;
 
 impl Grants {

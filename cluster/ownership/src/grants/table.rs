@@ -7,7 +7,9 @@ use umbel_cluster::protocol::{NodeId, NodeName};
 
 use crate::grants::command::{Changed, Command, Refusal};
 use crate::grants::facts::{Facts, Setting, Settings};
-use crate::grants::row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId};
+use crate::grants::row::{
+    Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId,
+};
 use crate::grants::session::Session;
 use crate::grants::signature::{SHAPE_BYTES_MAX, Signature};
 use crate::grants::terms::Offer;

@@ -16,7 +16,6 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::Backoff;
-use crate::grants::{Command, Key, Kind, Refusal, SessionId};
 
 use self::lookups::consult;
 pub(crate) use self::lookups::serve;
@@ -24,6 +23,7 @@ use self::verdict::Verdict;
 use self::wait::Wait;
 use crate::clean_up::on_drop;
 use crate::error::{NotOffered, OwnershipError};
+use crate::grants::{Command, Key, Kind, Refusal, SessionId};
 use crate::holding::shared::Shared;
 use crate::log::shared::LogError;
 use crate::table::packet::{Report, Stage};

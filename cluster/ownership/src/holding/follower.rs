@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
-use crate::grants::Changed;
 
+use crate::grants::Changed;
 use crate::holding::shared::Shared;
 use crate::table::encoding::{decode_command, decode_snapshot};
 use crate::table::packet::{Packet, Request, Update};

@@ -10,9 +10,9 @@ use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, AskError, Message, Reply, SpawnError};
 use umbel_cluster::Node;
-use crate::grants::{Changed, Enrolment, Key, Name, SessionId};
 use umbel_cluster::protocol::NodeName;
 
+use crate::grants::{Changed, Enrolment, Key, Name, SessionId};
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
 use crate::holding::{Holding, Successor, Transfer};

@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{Address, AskError};
-use crate::grants::{Key, SessionId};
 
+use crate::grants::{Key, SessionId};
 use crate::holding::inbox::{self, Handoff};
 use crate::holding::shared::Shared;
 use crate::holding::{Holding, Successor};
@@ -278,9 +278,8 @@ impl Loans {
 
 #[cfg(test)]
 mod tests {
-    use crate::grants::Name;
-
     use super::*;
+    use crate::grants::Name;
 
     const LEASE: Duration = Duration::from_secs(5);
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
-use crate::grants::{Move, SessionId};
 use umbel_cluster::protocol::NodeName;
 
+use crate::grants::{Move, SessionId};
 use crate::holding::Holding;
 use crate::holding::shared::State;
 

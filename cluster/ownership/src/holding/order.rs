@@ -3,6 +3,7 @@
 use std::future::pending;
 
 use tokio::sync::watch;
+
 use crate::grants::Move;
 
 /// The instruction for a holding.

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use umbel_actors::ShutdownReport;
 use umbel_cluster::__private::Account;
-use crate::grants::Name;
 
+use crate::grants::Name;
 use crate::holding::census::Totals;
 use crate::holding::shared::Shared;
 use crate::table::packet::{Packet, Path};

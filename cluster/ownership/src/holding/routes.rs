@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use umbel_actors::__private::owned::{Location, Locator, Placement};
 use umbel_actors::wire::ActorPath;
-use crate::grants::{Grants, Key, Name, Purpose};
 
+use crate::grants::{Grants, Key, Name, Purpose};
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
 

@@ -12,12 +12,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use umbel_actors::__private::owned::Locator;
 use umbel_cluster::Node;
+use umbel_cluster::protocol::NodeName;
+
 use crate::grants::__private::Defect;
 use crate::grants::{
     Changed, Command, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
 };
-use umbel_cluster::protocol::NodeName;
-
 use crate::holding::database::Database;
 use crate::holding::jobs::Jobs;
 use crate::holding::routes::{Routes, Stage, Target, View};

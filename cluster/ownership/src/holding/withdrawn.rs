@@ -4,8 +4,8 @@ use std::any::TypeId;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use crate::grants::{Command, Ending, Grant, Kind};
 
+use crate::grants::{Command, Ending, Grant, Kind};
 use crate::holding::shared::Runners;
 use crate::holding::{Fate, Holding, Outcome, Runner, Transfer};
 

@@ -4,7 +4,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use crate::grants::{Grant, Grants, Key, Kind, Name, SessionId};
 use umbel_cluster::observe::__private::{
     JournalReading, ObservedOwnership, OwnershipReading, RivalReading, Steering,
 };
@@ -12,6 +11,7 @@ use umbel_cluster::observe::schema::{Entities, HotKey, Voter};
 use umbel_cluster::protocol::NodeId;
 
 use super::Owned;
+use crate::grants::{Grant, Grants, Key, Kind, Name, SessionId};
 use crate::holding::Lapse;
 use crate::holding::census::Census;
 use crate::voters::{self, VoterState};

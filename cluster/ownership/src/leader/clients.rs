@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio_util::task::AbortOnDropHandle;
-use crate::grants::{SESSIONS_MAX, SessionId};
 use umbel_cluster::protocol::NodeName;
 
+use crate::grants::{SESSIONS_MAX, SessionId};
 use crate::table::packet::Path;
 
 /// Time without a request after which a node is forgotten: the longest lease.

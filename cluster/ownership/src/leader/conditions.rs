@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
+
 use crate::grants::__private::{Condition, Fitness, Verdicts};
 use crate::grants::{Grants, SESSIONS_MAX, SessionId};
-
 use crate::table::links::Links;
 use crate::table::packet::{Packet, Path};
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use umbel_actors::__private::task;
-use crate::grants::{Electorate, Poll, Refusal, Settings, Step, Voters};
 use umbel_cluster::protocol::NodeName;
 
 use super::{Leader, Log};
+use crate::grants::{Electorate, Poll, Refusal, Settings, Step, Voters};
 use crate::holding::shared::Shared;
 use crate::log::quorum::{Quorum, Voter};
 use crate::probe::Safeguard;

@@ -17,7 +17,6 @@ use std::fmt;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use crate::grants::__private::Defect;
 
 pub(crate) use self::comparison::refused;
 pub(crate) use self::expiry::expired;
@@ -25,6 +24,7 @@ use self::records::{Head, Pen};
 pub(crate) use self::vacancy::vacate;
 use self::watch::{Candidate, Watch};
 pub(crate) use self::writer::Writer;
+use crate::grants::__private::Defect;
 use crate::holding::shared::Shared;
 use crate::leader::{self, Log};
 use crate::log::shared::LogError;

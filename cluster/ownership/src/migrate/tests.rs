@@ -3,11 +3,11 @@
 use std::assert_matches;
 use std::time::Duration;
 
+use umbel_cluster::protocol::{Incarnation, NodeId, Profile};
+
 use crate::grants::{
     Command, Enrolment, Grants, Key, Kind, Name, Policy, SessionId, Setting, Signature,
 };
-use umbel_cluster::protocol::{Incarnation, NodeId, Profile};
-
 use crate::log::quorum::Table;
 use crate::table::encoding::{decode_snapshot, encode_command};
 use crate::table::packet::Update;

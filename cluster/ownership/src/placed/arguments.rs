@@ -7,6 +7,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use umbel_actors::codec::{self, DecodeError, EncodeError, Limits, Reader};
+
 use crate::grants::ARGUMENT_BYTES_MAX;
 
 /// The end of both forms, with their version.

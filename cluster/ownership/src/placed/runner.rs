@@ -11,10 +11,10 @@ use umbel_actors::__private::rendezvous;
 use umbel_actors::codec::{DecodeError, Reader};
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System};
-use crate::grants::{self as grants, Purpose};
 
 use super::{Ownable, arguments};
 use crate::clean_up::on_drop;
+use crate::grants::{self as grants, Purpose};
 use crate::holding::{Fate, Holding, Outcome, Runner, Transfer};
 use crate::probe::Safeguard;
 use crate::supervised::{STOP_TIME_MIN, Supervised};

@@ -9,10 +9,10 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use umbel_actors::codec::{EncodeError, Reader};
-use crate::grants::{Kind, Name, Refusal};
 use umbel_cluster::protocol::NodeId;
 
 use crate::error::OwnershipError;
+use crate::grants::{Kind, Name, Refusal};
 use crate::holding::shared::Shared;
 use crate::table::packet::{Answer, Packet, Path, Trial};
 use crate::table::requests::RETRY_INTERVAL;

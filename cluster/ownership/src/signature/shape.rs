@@ -8,6 +8,7 @@
 use serde::de::DeserializeOwned;
 use umbel_actors::__private::sampler::Sampler;
 use umbel_actors::supervision::__private::contained;
+
 use crate::grants::{SHAPE_BYTES_MAX, SHAPE_CUT};
 
 /// Returns the shape of a type. It is cut where it gets too long, or where the type rejects the sample.

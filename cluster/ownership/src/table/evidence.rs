@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use crate::grants::SessionId;
 use umbel_cluster::protocol::{NodeId, NodeName};
 
+use crate::grants::SessionId;
 use crate::table::packet::Absence;
 use crate::table::roster::Roster;
 

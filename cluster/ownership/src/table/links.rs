@@ -7,11 +7,11 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep};
+use umbel_cluster::protocol::{NodeId, NodeName};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
+
 use crate::grants::__private::{Condition, Defect};
 use crate::grants::{Name, SessionId};
-use umbel_cluster::protocol::{NodeId, NodeName};
-
 use crate::log::quorum::format::{decode, encode};
 use crate::log::quorum::{Quorum, Wire};
 use crate::table::packet::{

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use umbel_cluster::protocol::NodeName;
+
 use crate::grants::__private::{Condition, Defect};
 use crate::grants::{Kind, Name, Refusal, SessionId};
-use umbel_cluster::protocol::NodeName;
 
 /// A packet from one node to another, or to itself. Its variant is identified by position.
 #[derive(Debug, Serialize, Deserialize)]

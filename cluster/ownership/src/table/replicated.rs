@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use tokio::sync::watch;
-use crate::grants::{Changed, Grants, Purpose, Refusal};
 
+use crate::grants::{Changed, Grants, Purpose, Refusal};
 use crate::log::quorum::Table;
 use crate::log::quorum::format::encode;
 use crate::migrate::{self, Replayed};

@@ -8,9 +8,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
-use crate::grants::{Command, Refusal};
 
 use crate::clean_up::on_drop;
+use crate::grants::{Command, Refusal};
 use crate::table::encoding::encode_command;
 use crate::table::links::Links;
 use crate::table::packet::{Answer, Packet, Path, Request};

@@ -8,10 +8,10 @@ use std::fmt;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use crate::grants::SESSIONS_MAX;
 use umbel_cluster::protocol::{NodeId, NodeName};
 
 pub(crate) use self::belonging::Leadership;
+use crate::grants::SESSIONS_MAX;
 use crate::table::packet::{Absence, LeaderEpoch, Path, Status};
 
 /// Time without a status after which a node counts as absent.

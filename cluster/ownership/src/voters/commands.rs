@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::time::timeout;
-use umbel_derive::DebugAsDisplay;
-use crate::grants::Setting;
 use umbel_cluster::protocol::NodeName;
+use umbel_derive::DebugAsDisplay;
 
 use super::{VoterHealth, VoterRole, VoterState, states};
+use crate::grants::Setting;
 use crate::holding::shared::Shared;
 use crate::ownership::Ownership;
 use crate::table::packet::Request;

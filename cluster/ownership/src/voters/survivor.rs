@@ -7,8 +7,8 @@ use thiserror::Error;
 use umbel_actors::System;
 use umbel_actors::storage::Storage;
 use umbel_derive::DebugAsDisplay;
-use crate::grants::{Command, Grants, Kind, Purpose, Setting};
 
+use crate::grants::{Command, Grants, Kind, Purpose, Setting};
 use crate::log::quorum::{Recovery, RecoveryError};
 use crate::log::voter_file;
 use crate::table::encoding::encode_command;

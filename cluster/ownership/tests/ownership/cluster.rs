@@ -8,9 +8,9 @@ use futures_util::future::join_all;
 use tempfile::TempDir;
 use tokio::time::sleep;
 use umbel_actors::storage::DirStorage;
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{MemoryNetwork, MemoryTransport, Node};
 use umbel_ownership::{Ownership, OwnershipBuilder};
-use umbel_cluster::protocol::Identity;
 
 pub(crate) const VOTERS: [&str; 3] = ["a", "b", "c"];
 

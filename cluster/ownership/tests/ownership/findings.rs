@@ -7,10 +7,10 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 use umbel_actors::storage::DirStorage;
 use umbel_actors::{Message, Reply};
-use umbel_cluster::{MemoryNetwork, Node, Observe};
 use umbel_cluster::observe::schema::{Answer, Data, Finding, Request};
-use umbel_ownership::{Entity, EntityContext, EntityOptions, Ownership};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node, Observe};
+use umbel_ownership::{Entity, EntityContext, EntityOptions, Ownership};
 
 use crate::actors::{List, Note};
 use crate::cluster::{SECOND, until};

@@ -1,10 +1,10 @@
 //! The frames that wait for other lanes: reports about the end of actors, and messages behind signals.
 
 use umbel_actors::codec;
-use crate::protocol::Ended;
 
 use super::DataLane;
 use crate::lane::frame;
+use crate::protocol::Ended;
 
 impl DataLane {
     /// Handles the peer's answer to a ping, for which messages may be waiting.

@@ -1,11 +1,11 @@
 //! The rules that a node applies to itself.
 
 use umbel_actors::__private::inspect::{FailingTask, Occupant, Trouble};
-use crate::protocol::SeedView;
 
 use crate::observe::observed::{Lateness, Mismatch, RefusalReading};
 use crate::observe::schema::{Actor, Child, Finding, Letter, Link, Time};
 use crate::observe::text::{clean, count, list, millis, number, quoted, short_type, span};
+use crate::protocol::SeedView;
 
 /// Time in one message from which an actor with a queue is stuck.
 pub(crate) const STUCK_MS: u64 = 2000;

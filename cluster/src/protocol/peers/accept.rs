@@ -2,7 +2,9 @@
 
 use super::roster::Link;
 use super::{Peers, StepContext};
-use crate::protocol::{Hello, Incarnation, Lane, LinkEnd, NodeId, Over, PeersOutput, Refusal, Side};
+use crate::protocol::{
+    Hello, Incarnation, Lane, LinkEnd, NodeId, Over, PeersOutput, Refusal, Side,
+};
 
 impl Peers {
     pub(super) fn hello(&mut self, cx: &mut StepContext, token: u64, hello: &Hello) {

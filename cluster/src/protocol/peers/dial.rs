@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::agenda::Agenda;
 use super::roster::{Dial, Target};
 use super::{Peers, StepContext};
-use crate::protocol::{Endpoint, Held, LinkId, NodeName, Over, PeersOutput, Reason, Refusal, SeedDropped};
+use crate::protocol::{
+    Endpoint, Held, LinkId, NodeName, Over, PeersOutput, Reason, Refusal, SeedDropped,
+};
 
 /// A dial that is due. Dials are ordered by their time.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

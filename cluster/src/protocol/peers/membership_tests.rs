@@ -2,7 +2,9 @@
 
 use super::tests::{Harness, ME, broken, dialled, dials, hello, member, node, secs};
 use super::*;
-use crate::protocol::{Endpoint, Incarnation, LinkEnd, LinkId, NodeName, Over, PeersOutput, Reason};
+use crate::protocol::{
+    Endpoint, Incarnation, LinkEnd, LinkId, NodeName, Over, PeersOutput, Reason,
+};
 
 fn side_against(harness: &Harness, peer: &str) -> Side {
     harness.peers.side_against(&peer.parse().unwrap())

@@ -1,5 +1,7 @@
 use super::*;
-use crate::protocol::{CodecId, Held, Hello, Incarnation, Lane, LinkId, NodeName, Reason, VersionRange};
+use crate::protocol::{
+    CodecId, Held, Hello, Incarnation, Lane, LinkId, NodeName, Reason, VersionRange,
+};
 
 /// The name of the tested node. It is in the middle of the alphabet, so other names can be smaller
 /// or greater.

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
-use crate::protocol::Incarnation;
 
 use super::*;
+use crate::protocol::Incarnation;
 
 fn candidate(node: &str, actor: u64) -> Candidate {
     let id = NodeId { name: node.parse().unwrap(), incarnation: Incarnation(1) };

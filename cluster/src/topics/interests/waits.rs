@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tokio::sync::{Notify, oneshot};
-use crate::protocol::Topic;
 
 use super::{Interests, STEP, State};
+use crate::protocol::Topic;
 
 impl Interests {
     /// Waits until `nodes` other nodes subscribe to a topic, and expect `schema`.

@@ -11,8 +11,8 @@ mod linux {
     use std::os::fd::{AsRawFd, RawFd};
     use std::time::Duration;
 
-    use libc::{IPPROTO_TCP, TCP_INFO, TCP_MAXSEG, c_int, socklen_t};
     use crate::observe::__private::TcpReading;
+    use libc::{IPPROTO_TCP, TCP_INFO, TCP_MAXSEG, c_int, socklen_t};
 
     /// The size of an IPv6 header and a TCP header. TCP's options count as a part of the segment.
     const HEADER_BYTES: u16 = 60;

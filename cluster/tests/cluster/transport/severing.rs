@@ -3,8 +3,8 @@
 use std::io;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use umbel_cluster::{Connection, Listener, MemoryNetwork, MemoryTransport, Transport};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{Connection, Listener, MemoryNetwork, MemoryTransport, Transport};
 
 fn node(network: &MemoryNetwork, name: &str) -> MemoryTransport {
     network.transport(Identity::new("shop".parse().unwrap(), name.parse().unwrap()))

@@ -13,8 +13,8 @@ use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Exit, Message, Myself, Reply, Watch,
 };
-use umbel_cluster::{MemoryNetwork, Node, NodeConfig};
 use umbel_cluster::protocol::{Identity, Lane};
+use umbel_cluster::{MemoryNetwork, Node, NodeConfig};
 use umbel_testkit::either::Either;
 
 use super::{SOON, end, until_watched};

@@ -15,9 +15,12 @@ async fn the_service_for_untrusted_code_is_a_tool() {
         type Answer = umbel_isolation::code::Done;
     }
     let place = Place::new().await;
-    let code = umbel_isolation::code::Code::start(&place.system, umbel_isolation::code::CodeOptions::from_env().unwrap())
-        .await
-        .unwrap();
+    let code = umbel_isolation::code::Code::start(
+        &place.system,
+        umbel_isolation::code::CodeOptions::from_env().unwrap(),
+    )
+    .await
+    .unwrap();
     place.services.start(code.service("code")).await.unwrap();
     let (_, ada) = start(place.builder(obedient()), desk().tool::<RunCode>("code")).await;
     has(

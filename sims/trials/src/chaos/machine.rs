@@ -5,8 +5,8 @@ use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use umbel_harness::Process;
 use umbel_cluster::protocol::NodeId;
+use umbel_harness::Process;
 use umbel_sims::Standing;
 
 use super::bounds::{DROWSY_AFTER, LAST_LINES, TICK};

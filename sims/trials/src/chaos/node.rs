@@ -16,9 +16,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use umbel_actors::System;
+use umbel_cluster::protocol::NodeName;
 use umbel_cluster::{CertsError, Node};
 use umbel_harness::node::{attach, credentials, report};
-use umbel_cluster::protocol::NodeName;
 use umbel_sims::__private::{Record, Recorder, tap};
 use umbel_sims::Standing;
 

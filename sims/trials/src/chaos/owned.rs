@@ -14,8 +14,8 @@ use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 use umbel_actors::storage::DirStorage;
 use umbel_cluster::Node;
-use umbel_ownership::grants::Command as Decision;
 use umbel_harness::json_line;
+use umbel_ownership::grants::Command as Decision;
 
 use crate::scenarios::ownership::{Application, Event, History, Process, Stage};
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{
     AddressError, CertificateFault, Connection, Credentials, DialOptions, Listener, Proof,
     TcpTransport, Transport, TransportError,
 };
-use umbel_cluster::protocol::Identity;
 
 /// TCP with mutual TLS, with one difference: instead of a node's address, it dials the proxy from
 /// *this* node to that one. A node has only one address for all others, so without this a proxy

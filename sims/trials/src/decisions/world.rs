@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use umbel_cluster::protocol::{Endpoint, LinkId, NodeId, NodeName, PeersConfig, PeersInput, RegistryInput};
+use umbel_cluster::protocol::{
+    Endpoint, LinkId, NodeId, NodeName, PeersConfig, PeersInput, RegistryInput,
+};
 use umbel_sims::__private::{Chance, Trace};
 use umbel_sims::Violation;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use umbel_cluster::{Node, Observe, StartError};
 use umbel_cluster::observe::schema::{Answer, Request};
+use umbel_cluster::{Node, Observe, StartError};
 use umbel_sims::{Host, World};
 
 pub(super) const NAME: &str = "attention";

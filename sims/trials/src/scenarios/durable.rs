@@ -6,8 +6,8 @@ mod staff;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use umbel_cluster::{Node, StartError};
 use umbel_bridges::durable::OnCluster;
+use umbel_cluster::{Node, StartError};
 use umbel_durable::{Durables, Failure, Options};
 use umbel_ownership::Ownership;
 use umbel_sims::__private::{Chance, TrialStore, TrialWorld};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
-use umbel_cluster::{Node, StartError};
 use umbel_bridges::durable::OnCluster;
+use umbel_cluster::{Node, StartError};
 use umbel_durable::store::shard_of;
 use umbel_durable::{Actors, Durable, Failure};
 use umbel_ownership::{EntityOptions, Ownership};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
-use umbel_cluster::{Node, StartError};
 use umbel_bridges::durable::OnCluster;
+use umbel_cluster::{Node, StartError};
 use umbel_durable::Failure;
 use umbel_ownership::Ownership;
 use umbel_sims::__private::{Chance, TrialWorld};

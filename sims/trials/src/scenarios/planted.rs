@@ -1,8 +1,8 @@
 //! The probe that leaves out the safeguard of a mutant, in scenarios that do not watch the table.
 
-use umbel_ownership::grants::{Command, Grants};
 use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
+use umbel_ownership::grants::{Command, Grants};
 
 use crate::mutant::Mutant;
 

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use umbel_cluster::Node;
 use umbel_bridges::services::ClusterDirectory;
+use umbel_cluster::Node;
 use umbel_services::{HostOptions, Placement, ServiceManager, ServiceOptions};
 use umbel_sims::__private::{Limits, TrialHost};
 use umbel_sims::Host;

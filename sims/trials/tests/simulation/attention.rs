@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
-use umbel_cluster::{Node, Observe};
 use umbel_cluster::observe::schema::{Answer, Finding, Request};
+use umbel_cluster::{Node, Observe};
 use umbel_ownership::Ownership;
 use umbel_sims::{Fault, Faults, Host, Planned, World};
 

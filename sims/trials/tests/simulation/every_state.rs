@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};
 use umbel_actors::System;
-use umbel_cluster::Node;
 use umbel_bridges::services::ClusterDirectory;
+use umbel_cluster::Node;
 use umbel_services::{
     Call, CallContext, CallError, CallOptions, Chain, Executed, Failure, Flow, Handle, HostOptions,
     Hosted, Method, Methods, Middleware, Service, ServiceHost, ServiceManager,

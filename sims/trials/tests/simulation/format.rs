@@ -11,12 +11,14 @@ use umbel::Node;
 use umbel::durable::StoreLog;
 use umbel_actors::codec;
 use umbel_actors::storage::{Journal, JournalOptions};
-use umbel_ownership::grants::{self as grants, Command, Enrolment, Grants, Name, Policy, SessionId};
+use umbel_cluster::protocol::{Incarnation, NodeId, Profile};
 use umbel_ownership::__private::Write;
 use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
+use umbel_ownership::grants::{
+    self as grants, Command, Enrolment, Grants, Name, Policy, SessionId,
+};
 use umbel_ownership::{Kind, Ownership, SharedLog};
-use umbel_cluster::protocol::{Incarnation, NodeId, Profile};
 use umbel_sims::{Faults, Host, World};
 
 use crate::sweep;

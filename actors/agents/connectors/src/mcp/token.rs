@@ -21,8 +21,8 @@ use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use umbel_agents::BoxFuture;
-use umbel_derive::DebugAsDisplay;
 use umbel_config::secret::Secret;
+use umbel_derive::DebugAsDisplay;
 
 use crate::mcp::ClientCredentials;
 

@@ -5,9 +5,9 @@ use rig_core::message::{AssistantContent, AssistantMessage};
 use rig_core::providers::anthropic::wire::{self, AnthropicConfig, ToolInputStreaming};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
 use umbel_agents::models::__private::{Concession, Conversation, Endpoint, Message};
 use umbel_agents::models::{Client, Protocol};
+use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
 
 use crate::providers::api::Api;
 use crate::providers::exchange::exchange;

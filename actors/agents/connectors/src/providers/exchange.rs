@@ -6,8 +6,8 @@ use rig_core::message::{self, AssistantContent, AssistantMessage};
 use rig_core::streaming::{Item, PartKind, StreamEvent};
 use rig_core::{Model, ProviderError};
 use serde_json::json;
-use umbel_agents::{Answer, CachedTokens, Finish, ModelError, TextSink, ToolCall, Usage};
 use umbel_agents::models::__private::{Conversation, Endpoint, Progress};
+use umbel_agents::{Answer, CachedTokens, Finish, ModelError, TextSink, ToolCall, Usage};
 
 use crate::providers::api::Api;
 use crate::providers::relay::Relay;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use rig_core::providers::gemini::{GeminiConfig, completion};
 use serde_json::{Map, Value};
-use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
 use umbel_agents::models::__private::{Conversation, Endpoint};
 use umbel_agents::models::{Client, Protocol};
+use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
 
 use crate::providers::api::Api;
 use crate::providers::exchange::exchange;

@@ -11,8 +11,10 @@ use rig_core::message::{
 use rig_core::schemars::Schema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use umbel_agents::models::__private::{
+    Concession, Content, Conversation, Function, Message, Outcome,
+};
 use umbel_agents::{Answer, Attachment, ModelError, ToolCall, ToolChoice};
-use umbel_agents::models::__private::{Concession, Content, Conversation, Function, Message, Outcome};
 
 use crate::providers::api::Api;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use rig_core::providers::openai::OpenAIConfig;
 use rig_core::providers::openai::responses_api::wire;
 use serde_json::{Map, Value};
-use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
 use umbel_agents::models::__private::{Concession, Conversation, Endpoint};
 use umbel_agents::models::{Client, Protocol};
+use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
 
 use crate::providers::api::Api;
 use crate::providers::exchange::exchange;

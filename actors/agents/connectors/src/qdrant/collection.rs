@@ -13,8 +13,8 @@ use qdrant_client::qdrant::{
 use thiserror::Error;
 use tonic::Code;
 use umbel_agents::{BoxFuture, StoreError};
-use umbel_derive::DebugAsDisplay;
 use umbel_config::secret::Secret;
+use umbel_derive::DebugAsDisplay;
 use url::Url;
 
 /// The fields of a point's payload. Their `1` is the version of their meaning.

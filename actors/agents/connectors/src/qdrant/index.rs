@@ -8,8 +8,8 @@ use qdrant_client::qdrant::{
     UpsertPointsBuilder,
 };
 use qdrant_client::{Payload, QdrantError};
-use umbel_agents::{BoxFuture, StoreError};
 use umbel_agents::memory::{IndexEntry, IndexQuery, Partition, VectorIndex};
+use umbel_agents::{BoxFuture, StoreError};
 
 use crate::qdrant::Qdrant;
 use crate::qdrant::collection::field;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream, Lines, duplex};
 use umbel_agents::{Agent, Agents, Attachment, Budget, ToolOutput, Verdict};
-use umbel_http::{Bearer, HttpOptions, HttpServer, Routes};
 use umbel_connectors::mcp::{McpEndpoint, McpEndpointBuilder, McpServer};
+use umbel_http::{Bearer, HttpOptions, HttpServer, Routes};
 use umbel_services::{Placement, ServiceManager, ServiceOptions};
 use umbel_testkit::agents::*;
 

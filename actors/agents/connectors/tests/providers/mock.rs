@@ -13,8 +13,8 @@ use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
-use umbel_agents::{Attachment, CachedTokens, Usage};
 use umbel_agents::models::{Client, Protocol};
+use umbel_agents::{Attachment, CachedTokens, Usage};
 
 pub(crate) const KEY: &str = "open-sesame";
 /// The count of each answer. Each provider reports 60 cached and 30 reasoning tokens in its own way.

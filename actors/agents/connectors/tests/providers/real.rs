@@ -7,8 +7,8 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
-use umbel_agents::*;
 use umbel_agents::models::OpenAi;
+use umbel_agents::*;
 use umbel_connectors::providers::{Anthropic, OpenAiResponses};
 use umbel_testkit::agents::*;
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use umbel_actors::{Clock, WallClock};
-use crate::StoreError;
 use umbel_database::__private::Statements;
 use umbel_database::sqlx::Any;
 use umbel_database::sqlx::any::AnyArguments;
@@ -11,6 +10,7 @@ use umbel_database::sqlx::query::QueryScalar;
 
 use super::indexing::short_digest;
 use super::{Memory, PAGE};
+use crate::StoreError;
 use crate::memory::operation::fetch;
 use crate::memory::schema::{Fallible, erase, stored, write};
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tokio::sync::RwLock;
 use tokio::time::{Instant, timeout};
-use crate::{Note, Recalled};
 use umbel_database::__private::Statements;
 use umbel_database::sqlx::AssertSqlSafe;
 
@@ -15,6 +14,7 @@ use crate::memory::embedding::{Embedding, embed};
 use crate::memory::operation::fetch;
 use crate::memory::schema::Fallible;
 use crate::memory::vectors::Vectors;
+use crate::{Note, Recalled};
 
 const FOUND_MAX: usize = 10;
 const CACHED_SPACES_MAX: usize = 1024;

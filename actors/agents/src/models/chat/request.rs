@@ -1,11 +1,11 @@
 //! The body of a chat request.
 
 use serde_json::{Map, Value, json};
-use crate::{Answer, Attachment, ToolChoice};
 
 use super::OPAQUE;
 use crate::models::concession::Concession;
 use crate::models::conversation::{Conversation, Function, Message};
+use crate::{Answer, Attachment, ToolChoice};
 
 /// The answer between the results of tools and their files, which only a user message can carry.
 pub(crate) const FILES_FOLLOW: &str = "(I am waiting for the files of these results.)";

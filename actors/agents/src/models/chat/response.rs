@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
-use crate::{Answer, CachedTokens, Finish, ModelError, TextSink, ToolCall, Usage};
 
 use super::OPAQUE;
 use super::tags::Tags;
 use crate::models::events::{Events, Progress};
+use crate::{Answer, CachedTokens, Finish, ModelError, TextSink, ToolCall, Usage};
 
 /// The names that servers give to the reasoning. vLLM sends the same text under both.
 const REASONING: [&str; 2] = ["reasoning_content", "reasoning"];

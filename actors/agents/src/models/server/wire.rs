@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use crate::{
-    Answer, Attachment, ChatMessage, Finish, ModelRequest, Tool, ToolCall, ToolChoice,
-};
 
 use crate::models::chat::FILES_FOLLOW;
 use crate::models::conversation::{JOINT, NO_ANSWER};
+use crate::{Answer, Attachment, ChatMessage, Finish, ModelRequest, Tool, ToolCall, ToolChoice};
 
 /// Reads a request, and undoes the client's changes for alternating roles, because a script counts messages.
 pub(super) fn request(body: &Value) -> ModelRequest {

@@ -4,13 +4,13 @@ use std::fmt::Write;
 use std::path::Path;
 
 use umbel_database::sqlx::{self, AnyConnection, Connection, Executor};
-use crate::store::Deployment;
 
 use super::error::CopyError;
 use super::table::{Table, texts};
 use crate::sql::lock::Lock;
 use crate::sql::migrate;
 use crate::sql::store::SqlStore;
+use crate::store::Deployment;
 
 /// Fails if another connection has the file open, and keeps later ones out. A process that only calls
 /// `tell_in` or runs a projection does not hold the store's [`Lock`].

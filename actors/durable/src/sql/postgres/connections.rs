@@ -11,13 +11,13 @@ use tokio::time::{sleep, timeout};
 use umbel_actors::__private::task;
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{AcquireError, Database};
-use crate::StoreError;
-use crate::store::Commit;
 
+use crate::StoreError;
 use crate::sql::lease::{Lease, Leases, RETURN_WITHIN};
 use crate::sql::pools::{POSTGRES_CONNECTIONS, Pools};
 use crate::sql::rows::Row;
 use crate::sql::statement::Statement;
+use crate::store::Commit;
 
 /// The number of calls at a time with a pool of the default size. A larger pool gives three fifths of its size.
 const CALLS: usize = 6;

@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
-use crate::StoreError;
-use crate::store::{Heads, Mailbox, Read, Snapshot};
 
+use crate::StoreError;
 use crate::sql::rows::Row;
 use crate::sql::statement::Argument;
+use crate::store::{Heads, Mailbox, Read, Snapshot};
 
 /// Returns the position of each kind that is not paused, its stamps, and the earliest `due` of each shard.
 pub(crate) const POLL: &str = "SELECT json_build_array(i - 1,

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use umbel_database::sqlx::AnyConnection;
-use crate::{Failure, Page};
 
 use super::{PAUSES, Progress, ProjectError, check_name};
 use crate::sql::store::SqlStore;
+use crate::{Failure, Page};
 
 /// The number of failures in a row after which a projection counts as stalled. They take a third of a second.
 const ATTEMPTS: u32 = 4;

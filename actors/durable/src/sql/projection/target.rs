@@ -3,8 +3,8 @@
 use futures_util::future::BoxFuture;
 use umbel_database::sqlx::{self, AnyConnection, Executor, PgConnection, PgPool};
 use umbel_database::{OperationError, PgDatabase};
-use crate::Failure;
 
+use crate::Failure;
 use crate::sql::statement::Argument;
 use crate::sql::store::SqlStore;
 

@@ -2,12 +2,12 @@
 
 use futures_util::TryStreamExt;
 use umbel_database::sqlx::{self, AnyConnection, AssertSqlSafe, Either, Executor, SqlSafeStr};
-use crate::store::{LIST_BYTES, Read};
 
 use super::statements as sql;
 use crate::sql::arguments;
 use crate::sql::rows::{Lists, Row};
 use crate::sql::statement::{Argument, Route};
+use crate::store::{LIST_BYTES, Read};
 
 /// Reads the lists beside the mail that the caller has read. The stamps come last, so they are not older than any row.
 pub(super) async fn lists(

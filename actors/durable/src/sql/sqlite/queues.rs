@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use umbel_database::sqlx::{self, AnyConnection};
-use crate::__private::{Queued, start_of};
-use crate::StoreError;
-use crate::store::{ALL_KEYS, Share, shard_of};
 
 use super::list::{list, lists};
 use super::pool::Pool;
 use super::statements as sql;
+use crate::__private::{Queued, start_of};
+use crate::StoreError;
 use crate::sql::search::{Found, Search, Stop};
 use crate::sql::statement::Argument;
 use crate::sql::{error, rows};
+use crate::store::{ALL_KEYS, Share, shard_of};
 
 /// A shard, and the keys of its oldest timed mail and of its oldest plain mail.
 type Oldest = (u8, Vec<String>, Vec<String>);

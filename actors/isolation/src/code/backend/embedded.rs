@@ -3,14 +3,16 @@
 use std::path::PathBuf;
 
 use tokio::sync::OnceCell;
-use crate::confine::{Host, Role, Spec};
 
 use super::execution::Execution;
 use super::python::Python;
 use super::{Answer, Backend};
 use crate::code::pool::{Pool, Recipe};
 use crate::code::worker::Job;
-use crate::code::{CodeOptions, Done, Files, Language, Limits, Run, RunError, Streams, SyntaxError};
+use crate::code::{
+    CodeOptions, Done, Files, Language, Limits, Run, RunError, Streams, SyntaxError,
+};
+use crate::confine::{Host, Role, Spec};
 
 pub(crate) struct Embedded {
     language: Language,

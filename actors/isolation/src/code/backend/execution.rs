@@ -12,11 +12,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
-use crate::confine::{Started, Status, frame};
 
 use crate::code::files::{FILES_MAX, is_valid_path};
 use crate::code::worker::{Job, Report};
 use crate::code::{Done, Ended, Files, Output, Streams, SyntaxError};
+use crate::confine::{Started, Status, frame};
 
 /// The time after which a run gives newer runs precedence on busy processors.
 const DEMOTE_AFTER: Duration = Duration::from_millis(100);

@@ -12,8 +12,8 @@ use umbel_config::secret::Secret;
 use umbel_services::Executed;
 
 use super::{Answer, Backend, wrapper};
-use crate::code::runner::QUEUE_WAIT;
 use crate::code::format::{RunAnswer, Validation};
+use crate::code::runner::QUEUE_WAIT;
 use crate::code::worker::Job;
 use crate::code::{
     CodeOptions, Done, Ended, Files, Language, Limits, Output, Run, RunError, Streams, SyntaxError,

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use rquickjs::context::EvalOptions;
 use rquickjs::{Context, Ctx, Function, Module, Object, Persistent, Promise, Runtime, Value};
-use crate::confine::{Inside, frame};
 
 use super::{Job, Report, node};
 use crate::code::SyntaxError;
+use crate::confine::{Inside, frame};
 
 /// The engine's stack: half of the usual size of a main thread's.
 const STACK_BYTES: usize = 4 << 20;

@@ -7,10 +7,10 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use rquickjs::context::EvalOptions;
 use rquickjs::{Ctx, Exception, Function, Module, Object, Promise, Value};
-use crate::confine::Inside;
 
 use super::javascript::{finish, send};
 use super::{FILE_PIECE_BYTES, Report};
+use crate::confine::Inside;
 
 /// Defines the globals, and returns the hooks of the prelude.
 pub(super) fn prepare<'js>(ctx: &Ctx<'js>, inside: &Rc<Inside>) -> rquickjs::Result<Object<'js>> {

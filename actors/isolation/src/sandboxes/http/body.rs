@@ -13,7 +13,9 @@ use umbel_http::Problem;
 use utoipa::{IntoParams, ToSchema};
 
 use super::BODY_BYTES_MAX;
-use crate::sandboxes::{Bandwidth, Done, DoneWithFiles, FileEntry, Keep, Level, SandboxError, Template};
+use crate::sandboxes::{
+    Bandwidth, Done, DoneWithFiles, FileEntry, Keep, Level, SandboxError, Template,
+};
 
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -18,7 +18,9 @@ use utoipa::{IntoParams, OpenApi, ToSchema};
 use super::body::{Body, Bounded, Refusal};
 use super::files::{Binary, require_bytes};
 use super::{Answer, Api, PREFIX, late};
-use crate::sandboxes::{Chunk, Exit, JobOutput, JobRef, JobView, SandboxError, Start, TerminalSize};
+use crate::sandboxes::{
+    Chunk, Exit, JobOutput, JobRef, JobView, SandboxError, Start, TerminalSize,
+};
 
 #[derive(OpenApi)]
 #[openapi(paths(start, list_jobs, get_job, kill, output, input, resize, kill_processes))]

@@ -11,9 +11,9 @@ use std::{future, io};
 
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use crate::confine::terminal::{self, Keys};
 
 use super::descriptor::Descriptor;
+use crate::confine::terminal::{self, Keys};
 use crate::sandboxes::link::{Item, Stream};
 
 /// The label of a terminal with markers, and these markers. `level/preload.rs` has the same values.

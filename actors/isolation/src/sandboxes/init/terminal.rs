@@ -5,12 +5,12 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
 use tokio::io::AsyncReadExt;
-use crate::confine::terminal;
 
 use super::Init;
 use super::child::{Ending, feed};
 use super::descriptor::Descriptor;
 use super::keyboard::{Echoes, Keyboard};
+use crate::confine::terminal;
 use crate::sandboxes::link::{CHUNK_BYTES, Item, Program, Stream};
 use crate::sandboxes::{Exit, TerminalSize};
 

@@ -12,10 +12,10 @@ use tempfile::TempDir;
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader, BufWriter};
 use tokio::time::timeout;
-use crate::confine::frame;
 
 use super::progress::{self, Counted};
 use super::{Instance, Output, Plan, STEP_WITHIN};
+use crate::confine::frame;
 use crate::sandboxes::init::modes::LIST_BYTES_MAX;
 use crate::sandboxes::link::{Item, Packing, Program, Request};
 use crate::sandboxes::{Exit, Keep, SandboxError, Template};

@@ -7,10 +7,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use tokio::process::Command;
-use crate::confine::{IsolationLayers, Medium, Spec, Task};
 
 use super::find_program;
 use super::launcher::{Input, Launch};
+use crate::confine::{IsolationLayers, Medium, Spec, Task};
 use crate::sandboxes::init::TASK;
 
 /// The id of every container. Each has its own state directory and namespaces.

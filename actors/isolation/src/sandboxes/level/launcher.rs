@@ -9,9 +9,9 @@ use std::process::{Command, Stdio};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use serde::{Deserialize, Serialize};
-use crate::confine::{Inside, frame};
 
 use super::vm::{self, Boot};
+use crate::confine::{Inside, frame};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Launch {

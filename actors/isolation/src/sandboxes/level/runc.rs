@@ -10,11 +10,11 @@ use std::process::Command;
 
 use rustix::process::{WaitOptions, wait};
 use serde_json::{Value, json};
-use crate::confine::{Inside, IsolationLayers, Spec};
 
 use super::container::{self, ID};
 use super::launcher::{Input, Launch};
 use super::{ContainerRuntime, find_program};
+use crate::confine::{Inside, IsolationLayers, Spec};
 
 /// The memory and the threads that the runtime needs for a start, in addition to the sandbox's limits.
 const OWN_MEMORY_BYTES: u64 = 32 << 20;

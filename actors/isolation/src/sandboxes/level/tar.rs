@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::process::Command;
 use tokio::time::timeout;
+
 use crate::confine::Spec;
 
 const PROGRAMS: [&str; 2] = ["/usr/bin/tar", "/bin/tar"];

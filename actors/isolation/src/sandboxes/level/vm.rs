@@ -6,10 +6,10 @@ use std::process::Command;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
-use crate::confine::{Medium, Spec, Task};
 
 use super::find_program;
 use super::launcher::{Input, Launch};
+use crate::confine::{Medium, Spec, Task};
 use crate::sandboxes::SandboxesOptions;
 use crate::sandboxes::init::TASK;
 

@@ -9,7 +9,9 @@ use futures_util::{StreamExt, future, stream};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use umbel_actors::System;
-use umbel_isolation::sandboxes::{Create, Keep, Level, SandboxView, Sandboxes, SandboxesOptions, State};
+use umbel_isolation::sandboxes::{
+    Create, Keep, Level, SandboxView, Sandboxes, SandboxesOptions, State,
+};
 
 use super::{ASK, REMEMBER, keep_in, reason};
 use crate::support::{

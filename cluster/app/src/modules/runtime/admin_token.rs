@@ -6,8 +6,8 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use parking_lot::Mutex;
-use umbel_http::{Bearer, BearerError};
 use umbel_config::secret::Secret;
+use umbel_http::{Bearer, BearerError};
 use umbel_services::tower::{Layer, ServiceExt};
 
 use crate::modules::config::RuntimeConfig;

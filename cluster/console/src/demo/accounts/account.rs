@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use umbel_cluster::Node;
 use umbel_bridges::durable::StoreLog;
-use umbel_database::{Database, DatabaseUrl};
-use umbel_durable::{Durable, Durables, Letter, Options, Turn};
-use umbel_durable::sql::SqlStore;
-use umbel_ownership::Ownership;
+use umbel_cluster::Node;
 use umbel_cluster::protocol::NodeName;
+use umbel_database::{Database, DatabaseUrl};
+use umbel_durable::sql::SqlStore;
+use umbel_durable::{Durable, Durables, Letter, Options, Turn};
+use umbel_ownership::Ownership;
 
 use crate::failure::Failure;
 

@@ -12,17 +12,17 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use umbel_cluster::Node;
-use umbel_database::Database;
-use umbel_durable::Actors;
 use umbel_cluster::observe::text::count;
 use umbel_cluster::protocol::NodeName;
-use crate::screens::{Ledger, dollars};
+use umbel_database::Database;
+use umbel_durable::Actors;
 
 use crate::demo::accounts::account::{self, Account, Book, Order, Transfer};
 use crate::demo::accounts::reading::Reading;
 use crate::demo::live::{OPEN_MAX, Subject};
 use crate::demo::story::{Progress, Wording};
 use crate::failure::Failure;
+use crate::screens::{Ledger, dollars};
 
 /// The keys of the accounts. Their shards spread evenly over three nodes.
 const NAMES: [&str; 8] = ["Ada", "Boris", "Chen", "Dara", "Elif", "Femi", "Goran", "Hana"];

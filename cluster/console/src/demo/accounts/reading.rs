@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use tokio::time::Instant;
 use umbel_database::{Database, sqlx};
 use umbel_durable::Durable;
-use crate::screens::{Ledger, LedgerRow};
 
 use crate::demo::accounts::account::{Account, Order};
 use crate::failure::Failure;
+use crate::screens::{Ledger, LedgerRow};
 
 /// One statement sees one snapshot. Asking the actors in turn would miss or double the money that
 /// moves meanwhile.

@@ -160,7 +160,8 @@ pub(super) fn actors(data: &Data, max: usize) -> Section {
             _ => String::new(),
         };
         let tone = finding.map_or(Tone::Soft, |found| found.severity.into());
-        let meter = crate::screens::screen::Cell { tone, ..chart(Chart::Meter(it.waiting, it.capacity)) };
+        let meter =
+            crate::screens::screen::Cell { tone, ..chart(Chart::Meter(it.waiting, it.capacity)) };
         Row::about(
             &it.name,
             vec![

@@ -14,10 +14,10 @@ use umbel::System;
 use umbel::durable::{Actors, Cursor, Durables};
 use umbel_actors::storage::DirStorage;
 use umbel_actors::{Clock, WallClock};
-use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Permission};
 use umbel_cluster::hosting::Probes;
-use umbel_ownership::Ownership;
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Permission};
+use umbel_ownership::Ownership;
 
 use super::{Database, Fault, HOUR, Order};
 use crate::shop::MARKUP;

@@ -7,9 +7,9 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use tokio::time::sleep;
 use umbel::System;
 use umbel::durable::{Actors, Cursor, Durables};
-use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
 use umbel_cluster::observe::schema::{Answer, Finding, Request};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
 use umbel_testkit::clock::Paused;
 
 use super::{Database, Fault, HOUR, Invoice, Order};

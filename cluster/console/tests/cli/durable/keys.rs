@@ -4,8 +4,8 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use umbel::System;
 use umbel::durable::{Durables, Keys, MemoryStore, Which};
-use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
 
 use super::Order;
 use super::commands::HourAgo;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::{AskError, Reply, TellError};
-use crate::grants::{Key, Name};
 
 use super::AsyncEntity;
 use crate::entities::gates::Wait;
 use crate::entities::key::AnyKey;
 use crate::entities::mail::Mail;
 use crate::entities::sender::Sender;
+use crate::grants::{Key, Name};
 use crate::holding::Holder;
 use crate::holding::shared::Shared;
 

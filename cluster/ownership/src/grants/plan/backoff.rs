@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::grants::table::Grants;
 use crate::grants::row::{Grant, Key, SessionId};
+use crate::grants::table::Grants;
 
 /// Wait after the second end of a holder. It grows only for an actor that was starting, because most other rows
 /// only shared a node with the cause.

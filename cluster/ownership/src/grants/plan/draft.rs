@@ -7,8 +7,8 @@ use umbel_cluster::protocol::NodeName;
 
 use crate::grants::command::Command;
 use crate::grants::fitness::Verdicts;
-use crate::grants::table::Grants;
 use crate::grants::row::{Grant, Key, Kind, Purpose, Restart, Row, SessionId};
+use crate::grants::table::Grants;
 
 /// Maximum number of concurrent moves for rebalancing, in the cluster and at one node.
 const MOVES_MAX: (usize, usize) = (32, 8);

@@ -7,9 +7,9 @@ use futures_util::StreamExt;
 use futures_util::stream::{FuturesUnordered, poll_fn};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use crate::grants::Kind;
 use umbel_cluster::protocol::NodeName;
 
+use crate::grants::Kind;
 use crate::holding::shared::{Shared, State};
 use crate::table::packet::{Lookup, Packet, Path, Report, Stage};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use crate::grants::Kind;
 use umbel_cluster::protocol::NodeName;
 
+use crate::grants::Kind;
 use crate::table::packet::{Report, Stage};
 
 /// One node's wait for the others.

@@ -7,9 +7,9 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, FuturesUnordered};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
-use crate::grants::SessionId;
 
 use super::{RENEWALS, Terms};
+use crate::grants::SessionId;
 use crate::holding::shared::{Shared, State};
 use crate::table::packet::{Packet, Path, Renewal};
 

@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
-use crate::grants::Grants;
 use umbel_cluster::protocol::{NodeId, NodeName};
 
 use super::records::Head;
 use super::sides::{Relation, Side};
 use super::{HEARTBEAT, leader_timeout, voter};
+use crate::grants::Grants;
 use crate::holding::shared::Shared;
 use crate::probe::Safeguard;
 use crate::table::client::{Client, Comparison};

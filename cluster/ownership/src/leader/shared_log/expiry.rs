@@ -5,10 +5,10 @@
 use std::future::pending;
 
 use tokio::time::sleep;
-use crate::grants::{Grants, SessionId};
 
 use super::HEARTBEAT;
 use super::records::read_table;
+use crate::grants::{Grants, SessionId};
 use crate::holding::shared::{Shared, State};
 
 /// Returns when the log shows the end of a session. A node that reaches a leader learns that from its next renewal.
@@ -44,10 +44,10 @@ fn proves_end(stored: &Grants, own: &Grants, session: SessionId) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use crate::grants::{Command, Enrolment};
     use umbel_cluster::protocol::{Incarnation, NodeId, Profile};
 
     use super::*;
+    use crate::grants::{Command, Enrolment};
 
     fn after(table: &Grants, command: Command) -> Grants {
         let mut next = table.clone();

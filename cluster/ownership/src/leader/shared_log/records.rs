@@ -9,9 +9,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use crate::grants::Grants;
 use umbel_cluster::protocol::NodeId;
 
+use crate::grants::Grants;
 use crate::holding::shared::Shared;
 use crate::log::quorum::Table;
 use crate::log::shared::{LogError, Write};

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use crate::grants::{Command, Grants};
 
 use super::comparison::is_member;
 use super::records::Pen;
 use super::{HEARTBEAT, LogError};
+use crate::grants::{Command, Grants};
 use crate::holding::shared::Shared;
 use crate::table::replicated::Replicated;
 use crate::voters::floor_above;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
-use crate::grants::SessionId;
 
 use super::LogError;
 use super::records::Pen;
+use crate::grants::SessionId;
 use crate::log::quorum::{COMMAND_BYTES_MAX, Table, Undecided};
 use crate::table::replicated::Replicated;
 

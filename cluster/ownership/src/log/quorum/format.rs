@@ -12,9 +12,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 use umbel_actors::codec::{self, DecodeError, Limits};
-use crate::grants::FORMAT_MAX;
 
 use super::group::{Batch, Entry, LogId, Membership, StoredMembership, Vote};
+use crate::grants::FORMAT_MAX;
 
 /// The reason why bytes were not read.
 #[derive(Debug, Error)]

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
-use umbel_cluster::{MemoryNetwork, Node};
 use umbel_cluster::protocol::{Identity, Incarnation, NodeId};
+use umbel_cluster::{MemoryNetwork, Node};
 
 use super::*;
 use crate::{Ownership, VoterError};

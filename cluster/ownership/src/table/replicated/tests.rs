@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use umbel_actors::System;
 use umbel_actors::storage::DirStorage;
-use crate::grants::{
-    Command, Ending, Enrolment, Key, Kind, Name, Policy, Restart, SessionId, Setting, Signature,
-};
 use umbel_cluster::protocol::{Incarnation, NodeId, Profile, Role};
 
 use super::*;
+use crate::grants::{
+    Command, Ending, Enrolment, Key, Kind, Name, Policy, Restart, SessionId, Setting, Signature,
+};
 use crate::log::quorum::{Quorum, VoterOptions, Wire};
 use crate::table::encoding::encode_command;
 

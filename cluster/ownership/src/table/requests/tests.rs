@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
-use crate::grants::SessionId;
 
 use super::*;
+use crate::grants::SessionId;
 use crate::table::links::Call;
 use crate::table::packet::LeaderEpoch;
 

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use umbel_actors::simple::ActorResult;
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{Connection, Listener, MemoryTransport, Node, Transport, TransportError};
 use umbel_ownership::entities::{AsyncEntity, EntityError, Parting};
 use umbel_ownership::{EntityContext, EntityOptions, Ownership};
-use umbel_cluster::protocol::Identity;
 
 use super::wallet::{Bank, Order, Wallet, held_by};
 use crate::cluster::{Cluster, Member, SECOND, VOTERS, until};

@@ -10,7 +10,9 @@ use super::SwimOutput;
 use super::foca_types::{MemberIdentity, Report};
 use super::health::LocalHealth;
 use crate::protocol::peers::agenda::Agenda;
-use crate::protocol::{Member, MemberEvent, MemberState, MemberView, NodeId, NodeName, PeersConfig, Side};
+use crate::protocol::{
+    Member, MemberEvent, MemberState, MemberView, NodeId, NodeName, PeersConfig, Side,
+};
 
 /// The state of each member. It follows the list of `foca`, and adds what only this node knows.
 #[derive(Debug)]

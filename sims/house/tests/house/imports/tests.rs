@@ -53,7 +53,8 @@ fn a_clock_or_a_runtime_in_the_protocol_is_found() {
     for name in ["tokio", "ractor", "rand"] {
         let found = doctored("cluster/src/protocol", add("dependencies", name, "workspace = true"));
         assert_eq!(found.len(), 1, "{found:?}");
-        let tests = doctored("cluster/src/protocol", add("dev-dependencies", name, "workspace = true"));
+        let tests =
+            doctored("cluster/src/protocol", add("dev-dependencies", name, "workspace = true"));
         assert_eq!(tests, [""; 0], "tests may use what they like");
     }
 }

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use umbel_cluster::protocol::{NodeId, Profile};
 use umbel_ownership::grants::{
     Command, Enrolment, Grants, Key, Kind, Leases, Name, Plan, Renewal, SessionId, Setting,
     Signature, Tenure, Verdict,
 };
-use umbel_cluster::protocol::{NodeId, Profile};
 
 use super::Mutant;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use umbel_ownership::grants::{Command, Grants, Renewal, SessionId, Setting};
 use umbel_cluster::protocol::{Incarnation, NodeId};
+use umbel_ownership::grants::{Command, Grants, Renewal, SessionId, Setting};
 use umbel_sims::__private::{Chance, Trace};
 
 use super::Mutant;

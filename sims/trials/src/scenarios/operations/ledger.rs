@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::Duration;
 
-use umbel_ownership::grants::{Command, Grants};
 use umbel_ownership::__private::quorum::Progress;
+use umbel_ownership::grants::{Command, Grants};
 use umbel_sims::__private::TrialHost;
 use umbel_sims::Host;
 

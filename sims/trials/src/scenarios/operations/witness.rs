@@ -1,8 +1,8 @@
 //! The view into the ownership of one process.
 
-use umbel_ownership::grants::{Command, Grants};
 use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
+use umbel_ownership::grants::{Command, Grants};
 use umbel_sims::Host;
 
 use super::ledger::Ledger;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use umbel_ownership::grants::Command;
 use umbel_ownership::__private::quorum::Progress;
+use umbel_ownership::grants::Command;
 
 /// A distance between two indices that no run reaches by commands.
 const LEAP: u64 = 1 << 32;

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use umbel_ownership::grants::{Command, Grants};
 use umbel_ownership::__private::probe::{Probe, Safeguard};
 use umbel_ownership::__private::quorum::Progress;
+use umbel_ownership::grants::{Command, Grants};
 use umbel_sims::Host;
 
 use super::{History, bugs};

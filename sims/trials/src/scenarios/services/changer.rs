@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use umbel_actors::supervision::Intensity;
-use umbel_bridges::services::ClusterDirectory;
 use umbel_app::modules::{Dependents, Runtime, RuntimeOptions, StartRuntimeError};
+use umbel_bridges::services::ClusterDirectory;
 use umbel_services::ServiceHost;
 
 use super::clerk::Clerk;

@@ -4,8 +4,8 @@ use std::error::Error;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use umbel_cluster::{Observe, Severity};
 use umbel_cluster::observe::schema::{Data, Finding, Request};
+use umbel_cluster::{Observe, Severity};
 use umbel_sims::{Fault, Host, Lane, NetworkFault, Plan, World};
 
 use super::{FAULT_AT, SECOND, ask, named, only, watch};

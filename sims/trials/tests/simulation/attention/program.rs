@@ -11,13 +11,13 @@ use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, Message, Overflow, Reply, SpawnOptions, Strategy, Supervisor};
 use umbel_cluster::certs::rustls::pki_types::UnixTime;
+use umbel_cluster::observe::schema::{Finding, Request};
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{
     Authority, Connection, Credentials, HealthCheck, HealthConfig, IssueOptions, Listener,
     MemoryNetwork, MemoryTransport, Node, NodeBuilder, Observe, Offer, Permission, Transport,
     TransportError,
 };
-use umbel_cluster::observe::schema::{Finding, Request};
-use umbel_cluster::protocol::Identity;
 
 use super::{SECOND, ask, named, only, watch};
 

@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use umbel::services::{Method, ServiceHost};
 use umbel_agents::{Agent, Answer, Attachment, Script, ToolOutput};
-use umbel_http::Bearer;
 use umbel_connectors::mcp::McpEndpoint;
+use umbel_http::Bearer;
 use umbel_testkit::agents::*;
 use umbel_testkit::http;
 

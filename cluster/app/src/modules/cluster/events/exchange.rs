@@ -18,9 +18,9 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use umbel_actors::{Message, Overflow};
 use umbel_cluster::{ClusterSubscription, ClusterTopic, Node, TopicError};
-use crate::modules::LocalEvents;
 
 use super::queue::Queue;
+use crate::modules::LocalEvents;
 
 /// Maximum time for which a node delays its answer while it has no room.
 const ANSWER_WITHIN: Duration = Duration::from_millis(250);

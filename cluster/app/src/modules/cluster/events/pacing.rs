@@ -17,10 +17,10 @@ use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::task;
 use umbel_actors::codec;
 use umbel_cluster::{ClusterTopic, Node, TopicError};
-use crate::modules::{EventError, LocalEvents, Occurrence, PUBLISH_WITHIN};
 
 use super::exchange::{Answer, Exchange, Room, signals};
 use super::queue::RESERVE;
+use crate::modules::{EventError, LocalEvents, Occurrence, PUBLISH_WITHIN};
 
 /// Maximum number of events between two questions. With [`PUBLISHERS_MAX`], it fits into the reserve
 /// of a handler that subscribes in between.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use umbel_actors::TraceContext;
+
 use crate::modules::{EventOptions, Occurrence, WhenFull};
 
 /// The number of a node's events that are kept beyond the capacity. They were sent before their

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel_actors::{Backoff, SpawnOptions, Strategy, Supervisor};
-use umbel_cluster::{Observe, Permission};
 use umbel_cluster::observe::schema::{Request, Severity};
+use umbel_cluster::{Observe, Permission};
 
 use super::{Pair, SECOND, Worker, ask, feed, named, node, take, watch};
 

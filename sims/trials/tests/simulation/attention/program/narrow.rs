@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::future::{BoxFuture, pending};
+use umbel_cluster::protocol::Identity;
 use umbel_cluster::{
     Connection, DialOptions, Listener, MemoryTransport, Node, Transport, TransportError,
 };
-use umbel_cluster::protocol::Identity;
 
 use super::{Job, Pair, transport};
 use crate::attention::{SECOND, named, only, watch};
