@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use umbel_actors::__private::LogThrottle;
 use umbel_http::{Bearer, Problem, Readiness};
 
-use crate::agents::all_approvals;
-use crate::handle::of_request;
+use crate::node::agents::all_approvals;
+use crate::runtime::handle::of_request;
 use crate::{AgentError, Agents, Event, Prompt, Verdict};
 
 type Name = Path<(String, String)>;

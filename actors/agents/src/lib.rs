@@ -55,112 +55,66 @@
 // - The journal names the sandbox of each command. If that sandbox lacks the earlier files, the model and the
 //   caller are notified. `sandboxing` finds an agent's sandbox on any node.
 
-mod agent;
-mod agents;
-mod approval;
-mod arguments;
-mod attachment;
-mod attempt;
-mod budget;
-mod builder;
-mod builtin;
-mod bus;
-mod config;
-mod console;
-mod control;
-mod declared;
-mod delegate;
-mod delivery;
-mod description;
-mod enforcer;
+mod decision;
+mod definition;
 mod error;
-mod expectation;
-mod feed;
-mod handle;
-mod health;
 #[cfg(feature = "http")]
 mod http;
-mod kind;
-mod life;
-mod mail;
-mod maintenance;
 #[cfg(feature = "memory")]
 pub mod memory;
 mod migrate;
 pub mod model;
 #[cfg(feature = "models")]
 pub mod models;
-mod outage;
-mod outcome;
-mod output;
-mod peers;
-mod places;
+mod node;
 pub mod policy;
-mod pool;
-mod prompt;
-mod restrictions;
-mod retry;
-mod router;
 mod runtime;
-#[cfg(all(feature = "sandboxes", target_os = "linux"))]
-mod sandboxing;
-mod schedule;
-mod sealing;
 mod session;
-mod setup;
 mod shell;
-mod shutdown;
-mod spelling;
 pub mod store;
-mod tally;
 mod text;
 pub mod tool;
-mod topic;
 pub mod trail;
-mod transcript;
-mod turn;
-mod window;
 
-pub use crate::trail;
-pub use agent::{Agent, OnUnknown};
-pub use agents::Agents;
-pub use approval::{ApprovalRequest, Approver, Verdict};
-pub use attachment::Attachment;
-pub use budget::{Budget, Limit, Spent};
-pub use builder::AgentsBuilder;
-pub use bus::Publication;
-pub use config::AgentsConfig;
-pub use description::Tool;
-pub use enforcer::Permit;
+pub use definition::agent::{Agent, OnUnknown};
+pub use definition::bus::Publication;
+pub use definition::config::AgentsConfig;
+pub use definition::sealing::{Sealing, SealingStage};
 pub use error::{AgentError, StartError};
 pub use futures_util::future::BoxFuture;
-pub use handle::{AgentRef, Approval, Event, Turn, TypedTurn};
-pub use health::Health;
-pub use life::{State, Status, TransitionError};
+pub use model::attachment::Attachment;
+pub use model::description::Tool;
+pub use model::output::{ToolError, ToolOutput, ToolResult};
 pub use model::{
     About, Answer, CachedTokens, ChatMessage, Embedder, Finish, Model, ModelError, ModelRequest,
     Script, TextSink, ToolCall, ToolChoice, Usage,
 };
-pub use outcome::{End, Outcome};
-pub use output::{ToolError, ToolOutput, ToolResult};
-pub use places::Resources;
+pub use node::agents::Agents;
+pub use node::builder::AgentsBuilder;
+pub use node::health::Health;
+pub use policy::approval::{ApprovalRequest, Approver, Verdict};
+pub use policy::budget::{Budget, Limit, Spent};
+pub use policy::places::Resources;
+pub use policy::schedule::Allocation;
 pub use policy::{
     Action, Condition, Decision, Labels, PRIVATE, Policy, PolicyError, PolicyRequest, Rules,
     Subject, UNTRUSTED,
 };
-pub use prompt::Prompt;
-pub use schedule::Allocation;
+pub use runtime::handle::{AgentRef, Approval, Event, Turn, TypedTurn};
+pub use runtime::life::{State, Status, TransitionError};
+pub use runtime::topic::{Listener, Publisher};
 pub use schemars;
-pub use sealing::{Sealing, SealingStage};
+pub use session::outcome::{End, Outcome};
+pub use session::prompt::Prompt;
+pub use session::transcript::Transcript;
 pub use store::{
     FileSessions, Grant, Note, OWN_SPACE, OpenSession, Recall, Recalled, SessionLog, SessionStore,
     StoreError,
 };
 pub use tool::ToolSource;
+pub use tool::enforcer::Permit;
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 pub use tool::{Commands, Risk};
-pub use topic::{Listener, Publisher};
-pub use transcript::Transcript;
 
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
@@ -168,15 +122,15 @@ pub mod __private {
     pub use crate::trail::__private::digest;
     pub use umbel_config::read_text;
 
-    pub use crate::agents::all_approvals;
-    pub use crate::attempt::is_single_attempt;
-    pub use crate::builder::start::with_shared_trail;
-    pub use crate::control::{Control, Plan};
-    pub use crate::declared::Declared;
-    pub use crate::description::{describe, parse};
-    pub use crate::expectation::{Expectation, Judged, concluded};
-    pub use crate::handle::{guest_prefix, of_request};
-    pub use crate::peers::Peers;
-    pub use crate::router::{Publications, Router, ServeNode};
-    pub use crate::schedule::Schedule;
+    pub use crate::decision::expectation::{Expectation, Judged, concluded};
+    pub use crate::model::attempt::is_single_attempt;
+    pub use crate::model::declared::Declared;
+    pub use crate::model::description::{describe, parse};
+    pub use crate::node::agents::all_approvals;
+    pub use crate::node::builder::start::with_shared_trail;
+    pub use crate::node::control::{Control, Plan};
+    pub use crate::policy::schedule::Schedule;
+    pub use crate::runtime::handle::{guest_prefix, of_request};
+    pub use crate::runtime::router::{Publications, Router, ServeNode};
+    pub use crate::tool::peers::Peers;
 }

@@ -1,7 +1,13 @@
 //! Language models: their interface, their requests and answers, and a script for tests.
 
+pub(crate) mod attachment;
+pub(crate) mod attempt;
 mod cached;
+pub(crate) mod declared;
+pub(crate) mod description;
 mod error;
+pub(crate) mod output;
+pub(crate) mod pool;
 mod script;
 
 use std::collections::BTreeMap;
@@ -11,11 +17,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::attempt::SINGLE_ATTEMPT;
 pub use self::cached::CachedTokens;
 pub use self::error::ModelError;
 pub use self::script::Script;
-use crate::attempt::SINGLE_ATTEMPT;
-use crate::budget::Cost;
+use crate::policy::budget::Cost;
 use crate::{Attachment, BoxFuture, Tool};
 
 /// A language model. `umbel-models` has a client for servers, and [`Script`] is for tests.

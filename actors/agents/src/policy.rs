@@ -1,6 +1,11 @@
 //! Policies, which decide what an agent may do.
 
+pub(crate) mod approval;
+pub(crate) mod budget;
+pub(crate) mod places;
 mod rules;
+pub(crate) mod schedule;
+pub(crate) mod spelling;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

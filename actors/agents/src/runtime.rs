@@ -1,5 +1,13 @@
 //! The parts that the agents of a node share, and the list of those that have an actor.
 
+pub(crate) mod delivery;
+pub(crate) mod feed;
+pub(crate) mod handle;
+pub(crate) mod life;
+pub(crate) mod mail;
+pub(crate) mod router;
+pub(crate) mod topic;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once, OnceLock};
@@ -10,10 +18,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use umbel_actors::{Address, DeadLetter, DeadLetterReason, SupervisorRef, System};
 
-use crate::enforcer::Enforcer;
-use crate::mail::Mail;
-use crate::router::Router;
-use crate::setup::Setup;
+use self::mail::Mail;
+use self::router::Router;
+use crate::definition::setup::Setup;
+use crate::tool::enforcer::Enforcer;
 use crate::trail::Trail;
 use crate::{AgentError, BoxFuture, Grant, PolicyError, SessionStore, State, Status};
 
@@ -40,7 +48,7 @@ pub(crate) struct Runtime {
     pub(crate) is_draining: AtomicBool,
     pub(crate) halt: watch::Sender<Halt>,
     #[cfg(all(feature = "sandboxes", target_os = "linux"))]
-    pub(crate) sandboxing: Arc<crate::sandboxing::Sandboxing>,
+    pub(crate) sandboxing: Arc<crate::tool::sandboxing::Sandboxing>,
     /// The time until which new turns are left to the next node. `None` unless the agents of a cluster are paused.
     pub(crate) defers_until: Mutex<Option<Instant>>,
     /// Number of relayed turns that callers on this node hold, by the names of their agents.

@@ -6,7 +6,10 @@
 mod change;
 mod history;
 mod item;
+pub(crate) mod outcome;
 mod outcomes;
+pub(crate) mod prompt;
+pub(crate) mod transcript;
 mod unanswered;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -19,7 +22,7 @@ pub(crate) use self::change::{Change, StoredAnswer};
 pub(crate) use self::item::{Call, Grant, Item, Started};
 pub(crate) use self::unanswered::Omission;
 use self::unanswered::Unanswered;
-use crate::budget::Cost;
+use crate::policy::budget::Cost;
 use crate::text::clip;
 use crate::trail::__private::digest;
 use crate::trail::Entry;

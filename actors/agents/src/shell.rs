@@ -1,7 +1,9 @@
 //! The actor of an agent. It waits for its storage, but never for a model or a tool.
 
+pub(crate) mod arguments;
 mod caller;
 mod calls;
+pub(crate) mod delegate;
 mod ending;
 pub(crate) mod parent;
 mod recalling;
@@ -21,7 +23,7 @@ use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Backoff, Reply, Timer};
 
 use self::work::Work;
-use crate::mail::{Mail, Request, Response};
+use crate::runtime::mail::{Mail, Request, Response};
 use crate::{AgentError, AgentRef, State, Status, StoreError};
 
 /// Time without work after which the journal is closed.

@@ -5,6 +5,7 @@ mod file_sessions;
 mod grant;
 mod marks;
 mod memory;
+pub(crate) mod tally;
 
 use thiserror::Error;
 use umbel_actors::storage::{JournalError, StorageError};

@@ -1,9 +1,14 @@
 //! Tools: their sources, their descriptions and their results.
 
+pub(crate) mod builtin;
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 mod commands;
+pub(crate) mod enforcer;
 mod function;
 mod method;
+pub(crate) mod peers;
+#[cfg(all(feature = "sandboxes", target_os = "linux"))]
+pub(crate) mod sandboxing;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +18,12 @@ use umbel_services::RequestId;
 
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 pub use self::commands::{Commands, Risk};
+pub use self::enforcer::Permit;
 pub(crate) use self::function::FunctionTool;
 pub(crate) use self::method::MethodTool;
 use crate::BoxFuture;
-pub use crate::description::Tool;
-pub use crate::enforcer::Permit;
-pub use crate::output::{ToolError, ToolOutput, ToolResult};
+pub use crate::model::description::Tool;
+pub use crate::model::output::{ToolError, ToolOutput, ToolResult};
 
 /// A provider of tools, such as a service or an MCP server.
 pub trait ToolSource: Send + Sync + 'static {

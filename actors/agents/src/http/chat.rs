@@ -24,7 +24,7 @@ use self::attempts::Attempts;
 use self::format::Format;
 use self::request::Chat;
 use crate::Agents;
-use crate::handle::{guest_prefix, of_request};
+use crate::runtime::handle::{guest_prefix, of_request};
 use crate::trail::__private::digest;
 
 /// Maximum size of a request. The largest attachments need 11 MiB in Base64.

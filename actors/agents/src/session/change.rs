@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::item::Started;
-use crate::budget::Cost;
+use crate::policy::budget::Cost;
 use crate::{
     Answer, ApprovalRequest, Attachment, CachedTokens, End, Labels, Prompt, Recalled, Spent,
     ToolCall, Usage,

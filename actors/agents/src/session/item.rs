@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Answer, ApprovalRequest, Attachment, ChatMessage, ToolCall, attachment};
+use crate::model::attachment;
+use crate::{Answer, ApprovalRequest, Attachment, ChatMessage, ToolCall};
 
 /// A unit of the conversation. Calls and their results are one unit, so nothing can separate them.
 #[derive(Clone, Debug, Serialize, Deserialize)]

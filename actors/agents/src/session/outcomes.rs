@@ -2,7 +2,7 @@
 
 use super::Session;
 use crate::Outcome;
-use crate::prompt::UNREPEATABLE;
+use crate::session::prompt::UNREPEATABLE;
 
 /// More than the turns that can be open at once, so that each of their callers can still fetch its outcome.
 const OUTCOMES_MAX: usize = 32;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::builtin::{Delegate, HOPS_MAX, Publish, Remember, SendTo};
-use crate::bus::FROM;
-use crate::delegate::Errand;
-use crate::mail::Request;
+use crate::definition::bus::FROM;
+use crate::runtime::mail::Request;
+use crate::shell::delegate::Errand;
 use crate::store::space_of;
+use crate::tool::builtin::{Delegate, HOPS_MAX, Publish, Remember, SendTo};
 use crate::{
     Action, AgentError, AgentRef, BoxFuture, Budget, Note, Permit, Prompt, StoreError, ToolError,
     ToolResult,

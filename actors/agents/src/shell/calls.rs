@@ -11,16 +11,16 @@ use tracing::field::Empty;
 use super::caller::Caller;
 use super::removal::keep_id;
 use super::work::{INTERRUPTED, Work, guarded, mark_failed, unknown};
-use crate::arguments::read;
-use crate::builtin::{MORE, NOTE};
-use crate::description::parse;
-use crate::enforcer::{Case, Consent, Holder, Permit, Ruling};
-use crate::feed::Progress;
-use crate::kind::Provider;
-use crate::mail::{Done, Miss};
-use crate::prompt::Tether;
+use crate::decision::turn::Step;
+use crate::definition::kind::Provider;
+use crate::model::description::parse;
+use crate::runtime::feed::Progress;
+use crate::runtime::mail::{Done, Miss};
+use crate::session::prompt::Tether;
 use crate::session::{Call, Change, Item, Started};
-use crate::turn::Step;
+use crate::shell::arguments::read;
+use crate::tool::builtin::{MORE, NOTE};
+use crate::tool::enforcer::{Case, Consent, Holder, Permit, Ruling};
 use crate::{Action, AgentError, PolicyRequest, Tool, ToolCall, ToolChoice, ToolError};
 
 impl Work {

@@ -6,16 +6,16 @@ use tokio::sync::watch;
 use tracing::Span;
 
 use super::work::{Work, guarded, mark_failed, unknown};
-use crate::delegate::Errand;
-use crate::feed::Progress;
-use crate::kind::Provider;
-use crate::mail::{Done, Request};
-use crate::outage::Outages;
-use crate::prompt::Tether;
-use crate::retry::Setbacks;
+use crate::decision::outage::Outages;
+use crate::decision::retry::Setbacks;
+use crate::decision::turn::{self, Step};
+use crate::definition::kind::Provider;
+use crate::runtime::feed::Progress;
+use crate::runtime::mail::{Done, Request};
 use crate::session::Change;
+use crate::session::prompt::Tether;
+use crate::shell::delegate::Errand;
 use crate::trail::Entry;
-use crate::turn::{self, Step};
 use crate::{AgentRef, End, Spent};
 
 /// Number of ended turns whose events are kept until the agent rests.

@@ -7,9 +7,9 @@ use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, ChildSpec, Message, SpawnOptions};
 
 use super::Shell;
-use crate::mail::Mail;
+use crate::definition::setup::Setup;
 use crate::runtime::Runtime;
-use crate::setup::Setup;
+use crate::runtime::mail::Mail;
 use crate::trail::__private::RESTART_AFTER;
 use crate::{AgentRef, BoxFuture, Grant};
 

@@ -6,11 +6,11 @@ use crate::trail::__private::digest;
 use crate::trail::Entry;
 
 use super::work::{Work, guarded};
-use crate::mail::{Done, Purpose};
+use crate::decision::turn::Step;
+use crate::runtime::mail::{Done, Purpose};
 use crate::session::Change;
 use crate::store::space_of;
 use crate::text::clip;
-use crate::turn::Step;
 use crate::{Action, Labels, Recalled};
 
 const RECALL_WITHIN: Duration = Duration::from_secs(30);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use umbel_actors::simple::Context;
 
 use super::Shell;
-use crate::mail::Request;
+use crate::runtime::mail::Request;
 use crate::trail::Entry;
 use crate::{Action, AgentRef, OWN_SPACE, State, StoreError};
 

@@ -4,12 +4,12 @@ use serde_json::json;
 use tracing::Span;
 
 use super::work::{INTERRUPTED, Work};
-use crate::bus::receipt;
-use crate::enforcer::{Case, canonical};
-use crate::feed::{Feed, Progress};
-use crate::mail::{Request, Response};
+use crate::definition::bus::receipt;
+use crate::runtime::feed::{Feed, Progress};
+use crate::runtime::mail::{Request, Response};
 use crate::session::Change;
 use crate::text::clip;
+use crate::tool::enforcer::{Case, canonical};
 use crate::trail::Entry;
 use crate::{AgentError, BoxFuture, PolicyRequest, Prompt, ToolError, Transcript, Verdict};
 

@@ -3,14 +3,14 @@
 use serde_json::Value;
 
 use super::work::Work;
-use crate::arguments::read;
-use crate::attachment::{self, ATTACHED_BYTES_MAX};
-use crate::enforcer::{Question, redact};
-use crate::feed::Progress;
-use crate::output::RESULT_BYTES_MAX;
+use crate::model::attachment::{self, ATTACHED_BYTES_MAX};
+use crate::model::output::RESULT_BYTES_MAX;
 use crate::policy::a_day;
+use crate::runtime::feed::Progress;
 use crate::session::Change;
+use crate::shell::arguments::read;
 use crate::text::clip;
+use crate::tool::enforcer::{Question, redact};
 use crate::trail::__private::digest;
 use crate::trail::Entry;
 use crate::{ApprovalRequest, Attachment, OnUnknown, ToolError, ToolOutput, ToolResult};

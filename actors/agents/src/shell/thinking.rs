@@ -9,16 +9,16 @@ use tracing::Span;
 use tracing::field::Empty;
 
 use super::work::{Work, guarded, mark_failed};
-use crate::arguments::bounded;
-use crate::feed::Progress;
-use crate::mail::{Done, Purpose, Thought};
-use crate::pool::Pool;
-use crate::retry::Prospect;
+use crate::decision::retry::Prospect;
+use crate::decision::turn::{Step, afford};
+use crate::decision::window::Window;
+use crate::model::pool::Pool;
+use crate::runtime::feed::Progress;
+use crate::runtime::mail::{Done, Purpose, Thought};
 use crate::session::{Change, Omission, StoredAnswer};
+use crate::shell::arguments::bounded;
 use crate::text::clip;
 use crate::trail::Entry;
-use crate::turn::{Step, afford};
-use crate::window::Window;
 use crate::{About, Answer, End, Finish, Limit, ModelError, ModelRequest, Usage};
 
 impl Work {

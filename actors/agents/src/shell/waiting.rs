@@ -7,11 +7,11 @@ use std::time::Duration;
 use tracing::Span;
 
 use super::work::{Work, unknown};
-use crate::mail::{Done, Miss};
-use crate::outage::Times;
+use crate::decision::outage::Times;
+use crate::decision::turn::Step;
+use crate::runtime::mail::{Done, Miss};
 use crate::session::{Change, Started};
 use crate::text::matches;
-use crate::turn::Step;
 use crate::{Tool, ToolError, ToolSource};
 
 impl Work {

@@ -14,17 +14,17 @@ use tracing::field::Empty;
 use tracing::{Instrument, Span};
 use umbel_actors::Address;
 
-use crate::enforcer::Consent;
-use crate::feed::{Feed, Progress};
-use crate::kind::Tools;
-use crate::life::RECOVERY;
-use crate::mail::{Done, Mail};
-use crate::outage::{Outages, RECOVERY_OF};
-use crate::places::Allotment;
-use crate::retry::Setbacks;
+use crate::decision::outage::{Outages, RECOVERY_OF};
+use crate::decision::retry::Setbacks;
+use crate::decision::turn::{self, Next, Step};
+use crate::definition::kind::Tools;
+use crate::policy::places::Allotment;
+use crate::runtime::feed::{Feed, Progress};
+use crate::runtime::life::RECOVERY;
+use crate::runtime::mail::{Done, Mail};
 use crate::session::{Change, Session};
+use crate::tool::enforcer::Consent;
 use crate::trail::Entry;
-use crate::turn::{self, Next, Step};
 use crate::{
     Action, AgentRef, BoxFuture, Budget, PolicyRequest, SessionLog, Spent, State, Status,
     StoreError, ToolError, ToolResult,

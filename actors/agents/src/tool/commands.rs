@@ -9,9 +9,9 @@ use umbel_isolation::sandboxes::{
     Bandwidth, Create, Level, Network, SandboxError, SandboxRef, Sandboxes, Template,
 };
 
-use crate::description::describe;
-use crate::enforcer::Holder;
-use crate::sandboxing::{Found, Located, Need, owner};
+use crate::model::description::describe;
+use crate::tool::enforcer::Holder;
+use crate::tool::sandboxing::{Found, Located, Need, owner};
 use crate::{
     Action, BoxFuture, PRIVATE, Permit, Resources, Tool, ToolError, ToolOutput, ToolResult,
     ToolSource, UNTRUSTED,

@@ -10,8 +10,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::description::{describe, parse};
-use crate::output::shown;
+use crate::model::description::{describe, parse};
+use crate::model::output::shown;
 use crate::{BoxFuture, Permit, Tool, ToolError, ToolResult, ToolSource};
 
 #[derive(Clone)]

@@ -13,8 +13,8 @@ use umbel_services::{
     CallError, CallOptions, Executed, Method, RequestId, ServiceHandle, ServiceManager,
 };
 
-use crate::description::{describe, parse};
-use crate::output::shown;
+use crate::model::description::{describe, parse};
+use crate::model::output::shown;
 use crate::{BoxFuture, Permit, Tool, ToolError, ToolOutput, ToolResult, ToolSource};
 
 pub(crate) struct MethodTool<M> {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::format::{Format, Next};
 use super::request::Form;
-use crate::expectation::unfenced;
+use crate::decision::expectation::unfenced;
 use crate::{AgentError, End, Event, Outcome, Turn, Usage};
 
 /// Returns the answer of a turn. `body` has the fields that the answer shares with each of its chunks.

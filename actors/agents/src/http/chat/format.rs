@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::answer::Failure;
 use super::schema;
-use crate::expectation::{Expectation, Judged};
-use crate::handle::of_request;
+use crate::decision::expectation::{Expectation, Judged};
+use crate::runtime::handle::of_request;
 use crate::{AgentRef, End, Outcome, Prompt, Turn};
 
 /// The expectation of a typed turn, with the caller's schema in place of a type.

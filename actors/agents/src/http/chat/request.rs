@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::attachment::{self, ATTACHED_BYTES_MAX};
+use crate::model::attachment::{self, ATTACHED_BYTES_MAX};
 use crate::{Answer, Attachment, ChatMessage, PRIVATE, Prompt, UNTRUSTED};
 
 const SCHEMA_BYTES_MAX: usize = 64 << 10;
