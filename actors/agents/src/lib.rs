@@ -38,22 +38,30 @@
 //! The modules [`model`], [`policy`], [`tool`] and [`store`] group the names for each of these jobs.
 //!
 //! # Inside
-//! Each part imports only those before it.
+//! Each folder imports only those above it.
 //!
-//! 1. Plain data and interfaces, such as `budget`, `outcome`, `description`, `model` and `policy`. `migrate` turns old
-//!    stored data into the current form.
-//! 2. Decisions. `session` is an agent's state, as a fold over the records of its journal. `turn` decides the next
-//!    step from that state, `window` what the model sees, and `retry` what follows a failed call. These four are
-//!    pure. `enforcer` applies the policy.
-//! 3. `runtime` has the parts that all agents share. `handle` sends `mail` to an agent, for callers and other agents.
-//! 4. `shell` is the actor. It makes new records durable, and only then starts the steps that they announce.
-//! 5. `control` owns the supervision tree, and replaces the `setup` at a reload.
-//! 6. `builder` puts the parts together, and returns [`Agents`].
+//! | folder | contains |
+//! |---|---|
+//! | [`trail`] | the audit trail |
+//! | `migrate` | the readers of old stored data |
+//! | [`policy`] | rules, approvals, budgets and capacities |
+//! | [`model`] | the interface of models, and the data that they read and write |
+//! | [`store`] | the interfaces of sessions and notes, and sessions in files |
+//! | `session` | an agent's state, as a pure fold over its journal; prompts and outcomes |
+//! | [`tool`] | the sources of tools, and the enforcer that permits each call |
+//! | `definition` | kinds of agents, topics and settings |
+//! | `decision` | pure decisions: the next step, what the model sees, and what follows a failure |
+//! | `runtime` | the parts that all agents share, and the handles that send them mail |
+//! | `shell` | the actor, which makes new records durable before it starts the steps that they announce |
+//! | `node` | [`Agents`], with its builder, supervision tree, health and shutdown |
+//!
+//! Three more folders need the feature of their name: `http` has routes, `memory` has stores in a database, and
+//! `models` has a client for model servers.
 
 // Invariants:
-// - A tool needs a `Permit`, which only `enforcer` creates.
+// - A tool needs a `Permit`, which only `tool::enforcer` creates.
 // - The journal names the sandbox of each command. If that sandbox lacks the earlier files, the model and the
-//   caller are notified. `sandboxing` finds an agent's sandbox on any node.
+//   caller are notified. `tool::sandboxing` finds an agent's sandbox on any node.
 
 mod decision;
 mod definition;

@@ -1,5 +1,8 @@
 //! Language models: their interface, their requests and answers, and a script for tests.
 
+// This folder also has the data that a model reads, which are attachments and the descriptions and results of tools.
+// `pool` spreads the calls over a model's servers.
+
 pub(crate) mod attachment;
 pub(crate) mod attempt;
 mod cached;
@@ -24,7 +27,7 @@ pub use self::script::Script;
 use crate::policy::budget::Cost;
 use crate::{Attachment, BoxFuture, Tool};
 
-/// A language model. `umbel-models` has a client for servers, and [`Script`] is for tests.
+/// A language model. The module `models` has a client for servers, and [`Script`] is for tests.
 pub trait Model: Send + Sync + 'static {
     /// Returns the model's answer, and passes its text to `text` as it arrives. A drop ends the call.
     ///

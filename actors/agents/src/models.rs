@@ -1,7 +1,7 @@
 //! Models for agents: [`OpenAi`] is a client for every server with OpenAI's `/chat/completions` and `/embeddings`.
 //!
 //! Such servers differ in details, so the client treats nearly every field as optional. Its settings are those of
-//! [`Client`], which the clients of `umbel-providers` share. With the feature `server`, `ModelServer` serves a
+//! [`Client`], which the clients of `providers` share. With the feature `model-server`, `ModelServer` serves a
 //! script over HTTP, for tests.
 
 mod chat;
@@ -24,7 +24,7 @@ pub use endpoint::EndpointError;
 pub use server::{Fault, ModelServer};
 pub use umbel_config::secret::Secret;
 
-/// The parts that `umbel-providers` needs for its protocols.
+/// The parts that `umbel-connectors` needs for the protocols of providers. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::models::concession::Concession;

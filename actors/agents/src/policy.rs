@@ -1,5 +1,7 @@
 //! Policies, which decide what an agent may do.
 
+// This folder also has the other limits of an agent: approvals, budgets, and the capacities that steps wait for.
+
 pub(crate) mod approval;
 pub(crate) mod budget;
 pub(crate) mod places;

@@ -1,4 +1,7 @@
 //! The parts that the agents of a node share, and the list of those that have an actor.
+//!
+//! The folder has the ways to those actors: `handle` sends them `mail`, `router` reaches other nodes, and `topic` and
+//! `delivery` carry the messages of agents.
 
 pub(crate) mod delivery;
 pub(crate) mod feed;

@@ -1,6 +1,7 @@
-//! The state of an agent, as a pure fold over the records of its journal.
+//! The state of an agent, as a pure fold over the records of its journal. The folder also has what callers put into
+//! a session and get from it: prompts, outcomes and transcripts.
 //!
-//! These types are a stored format. The first record is a format's line and a whole [`Session`]. Each later
+//! A session is a stored format. The first record is a format's line and a whole [`Session`]. Each later
 //! one is a list of [`Change`]s, which a crash keeps or loses together.
 
 mod change;

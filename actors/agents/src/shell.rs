@@ -1,9 +1,11 @@
 //! The actor of an agent. It waits for its storage, but never for a model or a tool.
+//!
+//! `work` holds the loaded session. The other files start or finish one kind of step each, or answer callers.
 
-pub(crate) mod arguments;
+mod arguments;
 mod caller;
 mod calls;
-pub(crate) mod delegate;
+mod delegate;
 mod ending;
 pub(crate) mod parent;
 mod recalling;

@@ -1,5 +1,7 @@
 //! Stores for the sessions of agents, and for their long-term memory.
 
+// `anchor` and `tally` keep the runtime's own data among the sessions.
+
 mod anchor;
 mod file_sessions;
 mod grant;

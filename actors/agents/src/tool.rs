@@ -1,5 +1,8 @@
 //! Tools: their sources, their descriptions and their results.
 
+// `enforcer` applies the policy, and permits each call. `sandboxing` finds the sandbox for a command. Descriptions and
+// results are defined in `model`, because requests to models contain them.
+
 pub(crate) mod builtin;
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 mod commands;

@@ -1,7 +1,7 @@
 //! The requests of the console: it lists and decides the approvals of this node.
 //!
-//! `umbel-observe` has the other end of the JSON, and checks the permission. Both ends are in one process, so the
-//! JSON has no version.
+//! `umbel_cluster::observe` has the other end of the JSON, and checks the permission. Both ends are in one process, so
+//! the JSON has no version.
 
 use std::sync::Arc;
 

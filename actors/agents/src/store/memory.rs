@@ -11,7 +11,7 @@ use crate::{BoxFuture, Labels};
 /// The name of the space that each agent has for itself. All other spaces are shared.
 pub const OWN_SPACE: &str = "own";
 
-/// A store of notes. `umbel-memory` has one.
+/// A store of notes. The module `memory` has one.
 pub trait Recall: Send + Sync + 'static {
     /// Stores a note. Replaces the one with the same space and id.
     ///
