@@ -127,12 +127,7 @@ pub use tool::{Commands, Risk};
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::trail::__private::digest;
-    pub use umbel_config::read_text;
-
     pub use crate::decision::expectation::{Expectation, Judged, concluded};
-    pub use crate::model::attempt::is_single_attempt;
-    pub use crate::model::declared::Declared;
     pub use crate::model::description::{describe, parse};
     pub use crate::node::agents::all_approvals;
     pub use crate::node::builder::start::with_shared_trail;
@@ -141,4 +136,8 @@ pub mod __private {
     pub use crate::runtime::handle::{guest_prefix, of_request};
     pub use crate::runtime::router::{Publications, Router, ServeNode};
     pub use crate::tool::peers::Peers;
+
+    pub mod digest {
+        pub use crate::trail::digest::{keyed, plain, random};
+    }
 }

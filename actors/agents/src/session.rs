@@ -25,8 +25,8 @@ pub(crate) use self::unanswered::Omission;
 use self::unanswered::Unanswered;
 use crate::policy::budget::Cost;
 use crate::text::clip;
-use crate::trail::__private::digest;
 use crate::trail::Entry;
+use crate::trail::digest;
 use crate::{
     ApprovalRequest, Budget, CachedTokens, End, Labels, Outcome, Prompt, Recalled, Spent, ToolCall,
     ToolError, Usage, migrate,

@@ -14,10 +14,9 @@
 
 mod anchor;
 mod checkpoint;
-#[doc(hidden)]
-pub mod digest;
+pub(crate) mod digest;
 mod error;
-mod files;
+pub(crate) mod files;
 mod handle;
 #[cfg(feature = "http")]
 mod http;
@@ -38,16 +37,22 @@ pub use reader::{Reader, Verified};
 pub use record::{Entry, Query, Record};
 pub use report::{Finding, Findings, Report};
 
+pub(crate) use self::error::replaced;
+pub(crate) use self::handle::open_shared;
+pub(crate) use self::handle::task::{RESTART_AFTER, tree};
+#[cfg(feature = "memory")]
+pub(crate) use self::segment::SharedSegments;
+pub(crate) use self::shared::SharedTrail;
+
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::trail::digest;
-    pub use crate::trail::error::replaced;
     pub use crate::trail::handle::open_shared;
-    pub use crate::trail::handle::task::{RESTART_AFTER, tree};
+    pub use crate::trail::handle::task::RESTART_AFTER;
     pub use crate::trail::segment::SharedSegments;
     pub use crate::trail::shared::SharedTrail;
+
     pub mod files {
-        pub use crate::trail::files::*;
+        pub use crate::trail::files::directory;
     }
 }

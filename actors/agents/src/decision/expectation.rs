@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use crate::model::description::schema_of;
 use crate::text::clip;
-use crate::trail::__private::digest;
+use crate::trail::digest;
 use crate::{AgentError, End, Outcome, Prompt, ToolChoice};
 
 const CORRECTIONS_MAX: u8 = 2;

@@ -25,7 +25,7 @@ use self::format::Format;
 use self::request::Chat;
 use crate::Agents;
 use crate::runtime::handle::{guest_prefix, of_request};
-use crate::trail::__private::digest;
+use crate::trail::digest;
 
 /// Maximum size of a request. The largest attachments need 11 MiB in Base64.
 const REQUEST_BYTES_MAX: usize = 16 << 20;

@@ -6,10 +6,10 @@ use umbel_database::__private::{Statements, migrate_own};
 use umbel_database::Database;
 use umbel_database::sqlx::AnyConnection;
 
-use crate::__private::digest;
 use crate::memory::operation::fetch;
 use crate::memory::queue::Queue;
 use crate::memory::schema::{Fallible, SESSIONS, erase, stored};
+use crate::trail::digest;
 use crate::{BoxFuture, Grant, OpenSession, SessionLog, SessionStore, StoreError};
 
 /// The beginning of the column `holder`, before an epoch and a random text. Without an epoch, that text is alone.

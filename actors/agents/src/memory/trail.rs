@@ -8,7 +8,7 @@ use umbel_database::{Database, OperationError};
 
 use crate::BoxFuture;
 use crate::memory::schema::TRAIL;
-use crate::trail::__private::SharedSegments;
+use crate::trail::SharedSegments;
 use crate::trail::TrailError;
 
 /// Selects the next segments, until they have 4 MiB.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use umbel_actors::storage::{Storage, StorageError};
 
-use crate::trail::__private::files::{self, path};
+use crate::trail::files::{self, path};
 
 /// The end by which the name of the current folder differs from that of the flat one.
 const VERSION_2: &str = "-2";

@@ -6,6 +6,7 @@ tokio::task_local! {
 }
 
 /// Returns whether the current future runs within the default of `Model::call_once`.
-pub fn is_single_attempt() -> bool {
+#[cfg(feature = "models")]
+pub(crate) fn is_single_attempt() -> bool {
     SINGLE_ATTEMPT.try_with(|()| ()).is_ok()
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 ///
 /// A [`Value`] sorts its keys, unless some crate of the program switches on serde_json's `preserve_order`.
 #[derive(Debug)]
-pub struct Declared<'a>(pub &'a Value);
+pub(crate) struct Declared<'a>(pub(crate) &'a Value);
 
 /// A field of an object. With an order, its value has the properties of a schema.
 struct Field<'a>(&'a Value, Option<&'a Vec<Value>>);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use umbel_config::secret::Secret;
 
-use crate::__private::is_single_attempt;
+use crate::model::attempt::is_single_attempt;
 use crate::models::concession::{Concession, Concessions};
 use crate::models::conversation::Conversation;
 use crate::models::endpoint::{Endpoint, EndpointError};

@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value};
 
-use crate::__private::digest;
 use crate::models::concession::{Concession, Concessions};
 use crate::models::schema::portable;
+use crate::trail::digest;
 use crate::{
     About, Answer, Attachment, CachedTokens, ChatMessage, Finish, ModelError, ModelRequest,
     ToolChoice,

@@ -14,8 +14,8 @@ use umbel_derive::DebugAsDisplay;
 use umbel_supervision::__private::causes;
 use umbel_supervision::Backoff;
 
-use crate::__private::Declared;
 use crate::ModelError;
+use crate::model::declared::Declared;
 use crate::models::events::{Body, Events, Patience, Progress};
 use crate::models::key::Key;
 use crate::models::refusal::{Refusal, Secrets, retry_after};

@@ -20,8 +20,8 @@ use crate::runtime::router::Router;
 use crate::text::matches;
 use crate::tool::MethodTool;
 use crate::tool::builtin::{self, MORE, NOTE};
-use crate::trail::__private::SharedTrail;
 use crate::trail::Anchor;
+use crate::trail::SharedTrail;
 use crate::{
     Action, Agent, Agents, AgentsConfig, Budget, Labels, Model, Policy, PolicyError, Recall,
     Resources, Rules, SessionStore, StartError, ToolSource,

@@ -10,7 +10,7 @@ use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{ChildSpec, Message};
 
 use crate::runtime::Runtime;
-use crate::trail::__private::RESTART_AFTER;
+use crate::trail::RESTART_AFTER;
 use crate::{AgentError, AgentRef, Agents, StoreError};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -280,11 +280,7 @@ impl Policy for Rules {
                 it.test.is_some(),
             )
         });
-        crate::trail::__private::digest::plain(format!(
-            "{}{:?}",
-            self.revision,
-            Vec::from_iter(rules)
-        ))[..12]
+        crate::trail::digest::plain(format!("{}{:?}", self.revision, Vec::from_iter(rules)))[..12]
             .into()
     }
 }

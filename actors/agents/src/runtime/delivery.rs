@@ -5,7 +5,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::definition::bus::{Audience, FROM};
-use crate::trail::__private::digest;
+use crate::trail::digest;
 use crate::{AgentError, AgentRef, Prompt, Publication, UNTRUSTED};
 
 impl Prompt {

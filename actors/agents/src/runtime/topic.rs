@@ -10,7 +10,7 @@ use crate::definition::bus::receipt;
 use crate::runtime::router::Publications;
 use crate::session::Session;
 use crate::tool::enforcer::{Case, Judgement};
-use crate::trail::__private::digest;
+use crate::trail::digest;
 use crate::{Action, AgentError, AgentRef, Labels, PolicyRequest, Prompt, Publication};
 
 const TEXT_BYTES_MAX: usize = 64 << 10;

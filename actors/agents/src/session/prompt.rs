@@ -169,11 +169,7 @@ impl Prompt {
     #[must_use]
     #[doc(hidden)]
     pub fn identified(self) -> Self {
-        if self.id.is_empty() {
-            self.id(crate::trail::__private::digest::random::<8>())
-        } else {
-            self
-        }
+        if self.id.is_empty() { self.id(crate::trail::digest::random::<8>()) } else { self }
     }
 
     pub(crate) fn is_too_large(&self) -> bool {

@@ -10,7 +10,7 @@ use super::Shell;
 use crate::definition::setup::Setup;
 use crate::runtime::Runtime;
 use crate::runtime::mail::Mail;
-use crate::trail::__private::RESTART_AFTER;
+use crate::trail::RESTART_AFTER;
 use crate::{AgentRef, BoxFuture, Grant};
 
 struct Parent {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::trail::__private::digest;
 use crate::trail::Entry;
+use crate::trail::digest;
 
 use super::work::{Work, guarded};
 use crate::decision::turn::Step;

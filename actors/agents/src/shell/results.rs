@@ -11,8 +11,8 @@ use crate::session::Change;
 use crate::shell::arguments::read;
 use crate::text::clip;
 use crate::tool::enforcer::{Question, redact};
-use crate::trail::__private::digest;
 use crate::trail::Entry;
+use crate::trail::digest;
 use crate::{ApprovalRequest, Attachment, OnUnknown, ToolError, ToolOutput, ToolResult};
 
 const EVENT_BYTES_MAX: usize = 32 << 10;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::trail::__private::replaced;
+use crate::trail::replaced;
 use crate::trail::{Anchor, Checkpoint, TrailError};
 
 use super::{SessionLog, SessionStore};

@@ -7,8 +7,8 @@ use umbel_actors::storage::{Journal, JournalOptions, OpenMode, Storage};
 use super::marks::Marks;
 use super::{OpenSession, SessionLog, SessionStore, StoreError};
 use crate::BoxFuture;
-use crate::trail::__private::digest;
-use crate::trail::__private::files::{self, path};
+use crate::trail::digest;
+use crate::trail::files::{self, path};
 
 /// The default [`SessionStore`]: a file for each agent in the folder `sessions`.
 #[derive(Clone, Debug)]

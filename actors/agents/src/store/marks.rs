@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use umbel_actors::storage::{Storage, StorageError};
 
 use crate::migrate;
-use crate::trail::__private::files::{self, path};
+use crate::trail::files::{self, path};
 
 /// A file for each of some sessions, named as the session's file.
 ///

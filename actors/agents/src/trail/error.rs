@@ -56,7 +56,7 @@ pub enum TrailError {
 }
 
 /// Returns [`TrailError::Replaced`].
-pub fn replaced(records: u64, anchor: &str) -> TrailError {
+pub(crate) fn replaced(records: u64, anchor: &str) -> TrailError {
     TrailError::Replaced { records, anchor: anchor.into() }
 }
 

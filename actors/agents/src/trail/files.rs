@@ -3,7 +3,7 @@
 use umbel_actors::storage::{OpenMode, Storage, StorageError, StoragePath};
 
 /// Returns the path for a text that the program has made itself.
-pub fn path(text: &str) -> StoragePath {
+pub(crate) fn path(text: &str) -> StoragePath {
     text.parse().expect("the path has only fixed names and digits")
 }
 
@@ -18,7 +18,10 @@ pub async fn directory(storage: &dyn Storage, name: &str) -> Result<(), StorageE
 }
 
 /// Returns the first 4 KiB of a file, or `None` if it does not exist.
-pub async fn read(storage: &dyn Storage, name: &str) -> Result<Option<String>, StorageError> {
+pub(crate) async fn read(
+    storage: &dyn Storage,
+    name: &str,
+) -> Result<Option<String>, StorageError> {
     match storage.open(&path(name), OpenMode::Existing).await {
         Ok(file) => Ok(Some(String::from_utf8_lossy(&file.read(0, 4096).await?).into_owned())),
         Err(StorageError::NotFound { .. }) => Ok(None),
@@ -27,7 +30,11 @@ pub async fn read(storage: &dyn Storage, name: &str) -> Result<Option<String>, S
 }
 
 /// Replaces a file atomically and durably.
-pub async fn replace(storage: &dyn Storage, name: &str, text: &str) -> Result<(), StorageError> {
+pub(crate) async fn replace(
+    storage: &dyn Storage,
+    name: &str,
+    text: &str,
+) -> Result<(), StorageError> {
     let new = path(&format!("{name}.new"));
     remove(storage, new.as_str()).await?;
     let file = storage.open(&new, OpenMode::Create).await?;
@@ -37,7 +44,7 @@ pub async fn replace(storage: &dyn Storage, name: &str, text: &str) -> Result<()
 }
 
 /// Removes a file, if it exists.
-pub async fn remove(storage: &dyn Storage, name: &str) -> Result<(), StorageError> {
+pub(crate) async fn remove(storage: &dyn Storage, name: &str) -> Result<(), StorageError> {
     match storage.remove(&path(name)).await {
         Err(StorageError::NotFound { .. }) => Ok(()),
         other => other,

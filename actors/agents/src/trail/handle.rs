@@ -149,8 +149,7 @@ impl Trail {
     ///
     /// # Errors
     /// Returns the errors of [`Self::open`].
-    #[doc(hidden)]
-    pub async fn open_unsupervised(
+    pub(crate) async fn open_unsupervised(
         system: &System,
         storage: Arc<dyn Storage>,
         options: TrailOptions,

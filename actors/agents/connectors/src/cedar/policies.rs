@@ -8,10 +8,11 @@ use cedar_policy::{
     ActionConstraint, Authorizer, Effect, Entities, EntityUid, PolicyId, PolicySet,
     PrincipalConstraint, ResourceConstraint,
 };
-use umbel_agents::__private::{digest, read_text};
+use umbel_agents::__private::digest;
 use umbel_agents::{
     Action, Condition, Decision, Labels, Policy, PolicyError, PolicyRequest, Subject,
 };
+use umbel_config::read_text;
 
 use crate::cedar::request::Types;
 use crate::cedar::{labels, schema};

@@ -9,10 +9,10 @@ use umbel_database::__private::Statements;
 use umbel_database::sqlx::AssertSqlSafe;
 
 use super::{Memory, PAGE, marks};
-use crate::__private::digest;
 use crate::memory::operation::fetch;
 use crate::memory::schema::{Fallible, stored};
 use crate::memory::{IndexEntry, IndexQuery, Partition, VectorIndex};
+use crate::trail::digest;
 use crate::{Note, StoreError};
 
 /// Number of notes that one step adds to an index. It exceeds a batch of `add`, so that writers catch up.

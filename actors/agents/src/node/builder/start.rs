@@ -19,8 +19,8 @@ use crate::policy::spelling::Spelling;
 use crate::runtime::{Halt, Runtime};
 use crate::shell::parent;
 use crate::tool::enforcer::Enforcer;
-use crate::trail::__private::{SharedTrail, open_shared, tree};
 use crate::trail::{Entry, FolderAnchor, Trail, TrailOptions};
+use crate::trail::{SharedTrail, open_shared, tree};
 use crate::{BoxFuture, FileSessions, Sealing, StartError, StoreError};
 
 /// Keeps the trail in a store that all nodes share. With a store of sessions, the agents then need no storage.

@@ -13,7 +13,7 @@ use crate::AgentError;
 use crate::runtime::feed::{Feed, Progress, is_closed};
 use crate::runtime::mail::{Request, Response};
 use crate::runtime::router::Router;
-use crate::trail::__private::digest;
+use crate::trail::digest;
 
 /// Maximum time for which one request waits for events. The caller then asks again.
 const POLL: Duration = Duration::from_secs(4);

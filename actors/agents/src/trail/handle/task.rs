@@ -121,7 +121,7 @@ impl Actor for TrailWriter {
 }
 
 /// Declares a supervisor whose first child is the trail's writer. Its name gets a number if it is taken.
-pub fn tree(trail: &Trail, name: &str) -> Supervisor {
+pub(crate) fn tree(trail: &Trail, name: &str) -> Supervisor {
     let system = &trail.0.system;
     let mut free = name.to_owned();
     let mut number = 1;
@@ -141,8 +141,7 @@ pub fn tree(trail: &Trail, name: &str) -> Supervisor {
 
 impl Trail {
     /// Ends the writer, whichever handles are left, and waits for that. Call [`Self::sync`] first.
-    #[doc(hidden)]
-    pub async fn close(&self) {
+    pub(crate) async fn close(&self) {
         self.0.closing.notify_one();
         self.uncounted().join().await;
     }
