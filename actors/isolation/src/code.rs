@@ -18,7 +18,7 @@
 //!
 //! The application's process never parses or executes the code. Each run has a new, isolated worker
 //! process without a network. QuickJS runs JavaScript, and the host's `python3` runs Python.
-//! On other systems than Linux this crate is empty.
+//! This module exists only on Linux.
 //!
 //! | start here | for |
 //! |---|---|

@@ -1,24 +1,6 @@
 //! Isolation of one process on Linux: namespaces, a cgroup, Landlock, seccomp and resource limits.
 //!
-//! This crate is the base of `umbel-code` and `umbel-sandboxes`, which most programs use instead.
-//! On other systems than Linux it is empty.
-//!
-//! ```standalone_crate
-//! use std::os::unix::process::CommandExt;
-//! use umbel_isolation::confine::{Host, HostOptions, Role, Spec, Status, Task};
-//!
-//! const LIST: Task = Task { name: "list", run: |inside| Err(inside.command("/bin/ls").exec()) };
-//!
-//! fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     LIST.enter(); // does not return in a worker
-//!     tokio::runtime::Runtime::new()?.block_on(async {
-//!         let host = Host::open(LIST, HostOptions::default()).await?;
-//!         let started = host.start(Spec::new(Role::Program)).await?;
-//!         assert_eq!(started.process.ended().await, Status::Code(0));
-//!         Ok(())
-//!     })
-//! }
-//! ```
+//! A [`Host`] starts a process for its [`Task`], as a [`Spec`] describes it.
 //!
 //! # How a process starts and ends
 //! The application starts its own binary again, so the new process has none of its memory. That
@@ -34,7 +16,7 @@ mod binary;
 mod cgroup;
 mod disk;
 mod error;
-pub mod frame;
+pub(crate) mod frame;
 mod host;
 mod inside;
 mod keeper;
@@ -45,21 +27,17 @@ mod root;
 mod seccomp;
 mod spec;
 mod sys;
-pub mod terminal;
+pub(crate) mod terminal;
 mod user;
 
-pub use binary::Binary;
-pub use cgroup::Usage;
+pub(crate) use address::is_private;
+pub(crate) use binary::Binary;
+pub(crate) use cgroup::Usage;
 pub use error::StartError;
-pub use host::{Host, HostOptions};
-pub use inside::Inside;
-pub use keeper::Task;
+pub(crate) use host::Host;
+pub use host::HostOptions;
+pub(crate) use inside::Inside;
+pub(crate) use keeper::Task;
 pub use layers::{Isolation, IsolationLayers};
-pub use process::{Process, Started, Status};
-pub use spec::{Medium, Quota, Role, Spec};
-
-/// Items that only Umbel's other crates use.
-#[doc(hidden)]
-pub mod __private {
-    pub use crate::confine::address::is_private;
-}
+pub(crate) use process::{Process, Started, Status};
+pub(crate) use spec::{Medium, Quota, Role, Spec};

@@ -36,7 +36,7 @@
 //! | [`Sandboxes::audit`] | the audit log |
 //! | `Sandboxes::mount`, with the feature `http` | the REST API |
 //!
-//! The manual is `docs/guides/sandboxes.md` in the repository. On other systems than Linux this crate is empty.
+//! The manual is `docs/guides/sandboxes.md` in the repository. This module exists only on Linux.
 
 // Invariants:
 // - The application bounds all that it reads from a sandbox. At every level of isolation, the commands and

@@ -25,7 +25,7 @@ use umbel_http::{Bearer, BearerError, HttpOptions, HttpServer, Metrics, Routes, 
 use crate::code::format::{self, Validation, Wishes};
 use crate::code::runner::QUEUE_WAIT;
 use crate::code::{Code, Run, RunError, Streams};
-use crate::confine::__private::is_private;
+use crate::confine::is_private;
 
 const BODY_BYTES_MAX: usize = 4 << 20;
 

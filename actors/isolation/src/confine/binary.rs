@@ -12,14 +12,13 @@ const RUNNING: &str = "/proc/self/exe";
 
 /// The files with which the running program can start again in another root directory.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Binary {
+pub(crate) struct Binary {
     /// The program's file, or a copy of it if an upgrade has replaced that file.
-    pub file: PathBuf,
+    pub(crate) file: PathBuf,
     /// Its dynamic loader, unless it is linked statically.
-    pub loader: Option<PathBuf>,
+    pub(crate) loader: Option<PathBuf>,
     /// The shared libraries that it has loaded, the loader included.
-    pub libraries: Vec<PathBuf>,
+    pub(crate) libraries: Vec<PathBuf>,
 }
 
 impl Binary {

@@ -23,12 +23,11 @@ const IO_MAX: &str = "io.max";
 
 /// The resources that a process and its descendants use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Usage {
+pub(crate) struct Usage {
     /// The memory that is charged to them.
-    pub memory_bytes: u64,
+    pub(crate) memory_bytes: u64,
     /// The time for which the CPU limit has stopped them.
-    pub throttled: Duration,
+    pub(crate) throttled: Duration,
 }
 
 /// One group. On a mixed host, version 1 sets the limits and version 2 freezes.

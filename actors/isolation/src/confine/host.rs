@@ -16,7 +16,7 @@ use crate::confine::{
     Binary, Isolation, IsolationLayers, Medium, Process, Role, Spec, StartError, Started, disk, sys,
 };
 
-/// The options of a [`Host`].
+/// The options for the isolation of processes on this machine.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct HostOptions {
@@ -71,7 +71,7 @@ impl HostOptions {
 ///
 /// Dropping the last clone and the last process blocks until their resources are removed.
 #[derive(Clone, Debug)]
-pub struct Host {
+pub(crate) struct Host {
     pub(crate) task: Task,
     layers: IsolationLayers,
     cgroup: Option<Cgroup>,
@@ -83,7 +83,7 @@ impl Host {
     ///
     /// # Errors
     /// Returns [`StartError::NoIsolation`] if the host lacks Landlock or seccomp.
-    pub async fn open(task: Task, options: HostOptions) -> Result<Self, StartError> {
+    pub(crate) async fn open(task: Task, options: HostOptions) -> Result<Self, StartError> {
         // A worker that has reached this point would start workers without end.
         if env::var_os(keeper::VARIABLE).is_some() {
             return Err(StartError::WorkerMissing(task.name));
@@ -186,7 +186,7 @@ impl Host {
     ///
     /// # Errors
     /// Returns an error if one of the host's layers fails. The process never starts with fewer.
-    pub async fn start(&self, spec: Spec) -> Result<Started, StartError> {
+    pub(crate) async fn start(&self, spec: Spec) -> Result<Started, StartError> {
         if !self.layers.namespaces && (spec.role == Role::Runtime || spec.root != Path::new("/")) {
             return Err(StartError::Invalid("another root directory needs namespaces".into()));
         }
@@ -200,7 +200,7 @@ impl Host {
     ///
     /// # Errors
     /// Returns [`StartError::Invalid`] with the thing that the host lacks.
-    pub fn check_disks(&self) -> Result<(), StartError> {
+    pub(crate) fn check_disks(&self) -> Result<(), StartError> {
         let found = if !self.layers.namespaces || !rustix::process::geteuid().is_root() {
             Err("root and namespaces: run as root, without reduced isolation")
         } else if self.cgroup.as_ref().and_then(Cgroup::of_disks).is_none() {
@@ -213,13 +213,13 @@ impl Host {
 
     /// Returns the layers around each process.
     #[must_use]
-    pub fn layers(&self) -> &IsolationLayers {
+    pub(crate) fn layers(&self) -> &IsolationLayers {
         &self.layers
     }
 
     /// Returns a directory that is removed with the host. Names that are numbers are reserved.
     #[must_use]
-    pub fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         &self.resources.record.directory
     }
 
@@ -227,14 +227,14 @@ impl Host {
     ///
     /// # Errors
     /// Returns an error if a copy of the replaced file does not fit into [`Host::directory`].
-    pub async fn binary(&self) -> Result<Binary, StartError> {
+    pub(crate) async fn binary(&self) -> Result<Binary, StartError> {
         let host = self.clone();
         let found = tokio::task::spawn_blocking(move || Binary::find(host.directory()));
         Ok(found.await.map_err(io::Error::other)??)
     }
 
     /// Waits until all clones and processes are dropped, and their resources are removed.
-    pub fn removed(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn removed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut present = self.resources.present.subscribe();
         async move { _ = present.changed().await }
     }

@@ -24,7 +24,7 @@ const ENGINE_RESERVE_BYTES: u64 = 32 << 20;
 
 /// The view of a [`Task`](crate::confine::Task) on its isolated process.
 #[derive(Debug)]
-pub struct Inside {
+pub(crate) struct Inside {
     role: Role,
     channel: Option<File>,
     user: User,
@@ -117,19 +117,19 @@ impl Inside {
 
     /// Returns the role with which the process was started.
     #[must_use]
-    pub fn role(&self) -> Role {
+    pub(crate) fn role(&self) -> Role {
         self.role
     }
 
     /// Returns the id of a user and group that only this worker has, if the host has one to spare.
     #[must_use]
-    pub fn own_user(&self) -> Option<u32> {
+    pub(crate) fn own_user(&self) -> Option<u32> {
         self.user.is_unique().then_some(self.user.uid)
     }
 
     /// Returns the only writable directory.
     #[must_use]
-    pub fn home(&self) -> &std::path::Path {
+    pub(crate) fn home(&self) -> &std::path::Path {
         &self.home
     }
 
@@ -137,25 +137,25 @@ impl Inside {
     ///
     /// # Errors
     /// Returns an error in a container or virtual machine, which has only the standard streams.
-    pub fn channel(&self) -> io::Result<&File> {
+    pub(crate) fn channel(&self) -> io::Result<&File> {
         self.channel.as_ref().ok_or_else(|| io::Error::other("a guest has no channel"))
     }
 
     /// Lets programs inherit the channel.
-    pub fn share_channel(&self) -> io::Result<()> {
+    pub(crate) fn share_channel(&self) -> io::Result<()> {
         Ok(rustix::io::fcntl_setfd(self.channel()?, rustix::io::FdFlags::empty())?)
     }
 
     /// Returns the most memory that this process has used.
     #[must_use]
-    pub fn peak_memory_bytes(&self) -> u64 {
+    pub(crate) fn peak_memory_bytes(&self) -> u64 {
         sys::peak_memory_bytes()
     }
 
     /// Returns a command for an untrusted program. It starts in the only writable directory.
     ///
     /// Without namespaces, the program cannot start processes or open sockets.
-    pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = self.trusted_command(program);
         // pip and npm install programs there.
         command.env("PATH", format!("{}/.local/bin:{PATH}", self.home.display()));
@@ -182,7 +182,7 @@ impl Inside {
     }
 
     /// Returns a command for a program of the system, with the same permissions as the task.
-    pub fn trusted_command(&self, program: impl AsRef<OsStr>) -> Command {
+    pub(crate) fn trusted_command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         command
             .env_clear()
@@ -194,7 +194,7 @@ impl Inside {
     }
 
     /// Marks a command and all its descendants for [`Inside::kill_marked`], even in other sessions.
-    pub fn mark(&self, command: &mut Command, mark: u64) {
+    pub(crate) fn mark(&self, command: &mut Command, mark: u64) {
         if self.has_namespaces {
             // A script that signals its process group should not hit other commands.
             command.process_group(0);
@@ -203,7 +203,7 @@ impl Inside {
     }
 
     /// Marks a command as [`Inside::mark`] does, and makes its standard input its controlling terminal.
-    pub fn mark_in_terminal(&self, command: &mut Command, mark: u64) {
+    pub(crate) fn mark_in_terminal(&self, command: &mut Command, mark: u64) {
         sys::before_exec(command, move || {
             sys::start_session()?;
             process::ioctl_tiocsctty(io::stdin())?;
@@ -212,7 +212,7 @@ impl Inside {
     }
 
     /// Lowers a command's limit of processes, so that the task can always start this many more.
-    pub fn leave_room(&self, command: &mut Command, processes: u64) {
+    pub(crate) fn leave_room(&self, command: &mut Command, processes: u64) {
         if let Some(limit) = process::getrlimit(Resource::Nproc).current {
             let limit = limit.saturating_sub(processes);
             sys::before_exec(command, move || lower(Resource::Nproc, limit));
@@ -220,7 +220,7 @@ impl Inside {
     }
 
     /// Kills the processes with a mark. Needs namespaces.
-    pub fn kill_marked(&self, mark: u64) {
+    pub(crate) fn kill_marked(&self, mark: u64) {
         let mut killed = std::collections::BTreeSet::new();
         // A process may fork between the listing and the signal.
         for _ in 0..100 {
@@ -238,7 +238,7 @@ impl Inside {
     }
 
     /// Signals all other processes in the worker's own PID namespace. Returns `false` if it has none.
-    pub fn signal_others(&self, signal: Signal) -> bool {
+    pub(crate) fn signal_others(&self, signal: Signal) -> bool {
         if self.has_namespaces {
             sys::signal_namespace(signal.as_raw());
         }

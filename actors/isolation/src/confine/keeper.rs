@@ -27,23 +27,23 @@ const MEASURE_EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 250_000_000 };
 
 /// The work of an isolated process.
 #[derive(Clone, Copy, Debug)]
-pub struct Task {
+pub(crate) struct Task {
     /// A name that is unique in the program, usually that of the crate.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// The function that runs once the process is isolated. It must not start threads.
-    pub run: fn(Inside) -> io::Result<()>,
+    pub(crate) run: fn(Inside) -> io::Result<()>,
 }
 
 impl Task {
     /// The environment variable that names the task in a container or virtual machine.
     ///
     /// The binary must be the init process there. It then runs the task without a keeper.
-    pub const GUEST_VARIABLE: &str = "UMBEL_GUEST";
+    pub(crate) const GUEST_VARIABLE: &str = "UMBEL_GUEST";
 
     /// Runs the task and exits, if this process was started for it. Otherwise returns at once.
     ///
     /// Call it before the program starts a thread: first in `main`, or before `main`.
-    pub fn enter(self) {
+    pub(crate) fn enter(self) {
         let is_named = |variable| std::env::var_os(variable).is_some_and(|name| name == self.name);
         // The user who starts a privileged binary must not be able to give it orders.
         if sys::is_privileged_binary() {

@@ -29,22 +29,22 @@ const REPORT_BYTES_MAX: usize = 1 << 16;
 
 /// A process that has just started, and the application's ends of its descriptors.
 #[derive(Debug)]
-pub struct Started {
+pub(crate) struct Started {
     /// The process.
-    pub process: Process,
+    pub(crate) process: Process,
     /// The other end of [`Inside::channel`](crate::confine::Inside::channel).
-    pub channel: UnixStream,
+    pub(crate) channel: UnixStream,
     /// Its standard input.
-    pub stdin: pipe::Sender,
+    pub(crate) stdin: pipe::Sender,
     /// Its standard output.
-    pub stdout: pipe::Receiver,
+    pub(crate) stdout: pipe::Receiver,
     /// Its standard error.
-    pub stderr: pipe::Receiver,
+    pub(crate) stderr: pipe::Receiver,
 }
 
 /// The way in which a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Status {
+pub(crate) enum Status {
     /// It exited with this code.
     Code(i32),
     /// This signal ended it.
@@ -68,7 +68,7 @@ impl fmt::Display for Status {
 
 /// An isolated process. Dropping it kills it and its descendants, and removes their resources.
 #[derive(Debug)]
-pub struct Process {
+pub(crate) struct Process {
     // Declared first, so that the socket closes before the host can wait for the keeper.
     control: Mutex<Option<OwnedWriteHalf>>,
     status: watch::Receiver<Option<Status>>,
@@ -162,12 +162,12 @@ impl Process {
 
     /// Returns whether the process is known to have ended.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.status.borrow().is_some() || self.status.has_changed().is_err()
     }
 
     /// Waits until the process and its descendants have ended.
-    pub fn ended(&self) -> impl Future<Output = Status> + Send + use<> {
+    pub(crate) fn ended(&self) -> impl Future<Output = Status> + Send + use<> {
         let mut status = self.status.clone();
         async move {
             let status = status.wait_for(Option::is_some).await.ok().and_then(|status| *status);
@@ -177,13 +177,13 @@ impl Process {
     }
 
     /// Kills the process and its descendants, and waits until their resources are removed.
-    pub async fn kill(&self) {
+    pub(crate) async fn kill(&self) {
         drop(self.control.lock().take());
         let _ = self.status.clone().wait_for(|_| false).await;
     }
 
     /// Stops the process and its descendants. Returns `false` if there is no cgroup that can.
-    pub async fn freeze(&self) -> io::Result<bool> {
+    pub(crate) async fn freeze(&self) -> io::Result<bool> {
         let Some(group) = self.cgroup().and_then(Cgroup::unified) else { return Ok(false) };
         cgroup::set(group, "cgroup.freeze", 1)?;
         // A process that takes longer is in the kernel, and stops before it runs its own code again.
@@ -197,7 +197,7 @@ impl Process {
     }
 
     /// Continues a frozen process. Returns `false` if there is no cgroup that can.
-    pub fn thaw(&self) -> io::Result<bool> {
+    pub(crate) fn thaw(&self) -> io::Result<bool> {
         let Some(group) = self.cgroup().and_then(Cgroup::unified) else { return Ok(false) };
         cgroup::set(group, "cgroup.freeze", 0).map(|()| true)
     }
@@ -206,32 +206,32 @@ impl Process {
     ///
     /// # Errors
     /// Returns an error if the process has no such disk, or has ended.
-    pub fn limit_disk(&self, bytes_per_s: Option<NonZeroU64>) -> io::Result<()> {
+    pub(crate) fn limit_disk(&self, bytes_per_s: Option<NonZeroU64>) -> io::Result<()> {
         let device = disk::number(&self.keeper.order.directory)?;
         let group = self.cgroup().and_then(Cgroup::of_disks).ok_or(io::ErrorKind::Unsupported)?;
         cgroup::limit_disk(group, &device, bytes_per_s)
     }
 
     /// Gives the host's other processes precedence on busy processors. Needs a cgroup.
-    pub fn demote(&self) {
+    pub(crate) fn demote(&self) {
         // This fails only if the process has ended.
         let _ = self.cgroup().map(|group| group.set_weight(2));
     }
 
     /// Gives this process precedence over the host's others on busy processors. Needs a cgroup.
-    pub fn promote(&self) {
+    pub(crate) fn promote(&self) {
         let _ = self.cgroup().map(|group| group.set_weight(10_000));
     }
 
     /// Returns the resources in use. Needs a cgroup.
     #[must_use]
-    pub fn usage(&self) -> Option<Usage> {
+    pub(crate) fn usage(&self) -> Option<Usage> {
         self.cgroup().map(Cgroup::usage)
     }
 
     /// Returns the number of processes that were killed for lack of memory. Needs a cgroup.
     #[must_use]
-    pub fn memory_kills(&self) -> Option<u64> {
+    pub(crate) fn memory_kills(&self) -> Option<u64> {
         self.cgroup().map(Cgroup::memory_kills)
     }
 

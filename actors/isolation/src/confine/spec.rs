@@ -6,37 +6,36 @@ use serde::{Deserialize, Serialize};
 
 /// The description of an isolated process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Spec {
+pub(crate) struct Spec {
     /// The kind of work that the process does.
-    pub role: Role,
+    pub(crate) role: Role,
     /// Its limits.
-    pub quota: Quota,
+    pub(crate) quota: Quota,
     /// Its host name. Needs namespaces.
-    pub hostname: String,
+    pub(crate) hostname: String,
     /// The directory from which it gets `/usr`, `/bin` and `/lib`. Needs namespaces, unless it is `/`.
-    pub root: PathBuf,
+    pub(crate) root: PathBuf,
     /// Whether it gets all of `root`, except for `/dev`, `/proc`, `/run`, `/sys`, `/tmp`, and the
     /// files of `/etc` that name hosts and users.
-    pub has_whole_root: bool,
+    pub(crate) has_whole_root: bool,
     /// More paths that it can read, each with its path inside. Without namespaces they keep their paths.
-    pub readable: Vec<(PathBuf, PathBuf)>,
+    pub(crate) readable: Vec<(PathBuf, PathBuf)>,
     /// More lines of its `/etc/hosts`. Needs namespaces.
-    pub hosts: String,
+    pub(crate) hosts: String,
     /// Whether it can be [frozen](crate::confine::Process::freeze), which makes its start slower.
-    pub is_freezable: bool,
+    pub(crate) is_freezable: bool,
     /// Whether the guest of a [`Role::Runtime`] runs on the host's kernel. It then has
     /// [its own user](crate::confine::Inside::own_user), and its runtime cannot change any cgroup.
-    pub shares_kernel: bool,
+    pub(crate) shares_kernel: bool,
     /// The place of its writable files.
     #[serde(default)]
-    pub medium: Medium,
+    pub(crate) medium: Medium,
 }
 
 impl Spec {
     /// Creates a description with the default limits.
     #[must_use]
-    pub fn new(role: Role) -> Self {
+    pub(crate) fn new(role: Role) -> Self {
         Self {
             role,
             quota: Quota::default(),
@@ -54,7 +53,7 @@ impl Spec {
 
 /// The kind of work that a process does, which determines its permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Role {
+pub(crate) enum Role {
     /// An interpreter in the application's binary. It can compute, and use its open descriptors.
     Engine,
     /// A task that starts untrusted programs by [`Inside::command`](crate::confine::Inside::command).
@@ -68,8 +67,7 @@ pub enum Role {
 
 /// The place of the writable files of a process with namespaces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Medium {
+pub(crate) enum Medium {
     /// Memory.
     #[default]
     Memory,
@@ -83,15 +81,15 @@ pub enum Medium {
 
 /// The limits of a process and its descendants.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Quota {
+pub(crate) struct Quota {
     /// Memory, files in `/tmp` included. Without a cgroup, the address space of each process.
-    pub memory_bytes: u64,
+    pub(crate) memory_bytes: u64,
     /// The size of all files.
-    pub disk_bytes: u64,
+    pub(crate) disk_bytes: u64,
     /// The number of processes and threads.
-    pub processes: u64,
+    pub(crate) processes: u64,
     /// The number of cores. Needs a cgroup.
-    pub cpu: f64,
+    pub(crate) cpu: f64,
 }
 
 impl Default for Quota {

@@ -13,24 +13,22 @@ const FLAGS: OFlags = OFlags::RDWR.union(OFlags::NOCTTY).union(OFlags::CLOEXEC);
 
 /// The special keys of a terminal at one moment. A key that has no effect is `None`.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-#[doc(hidden)]
-pub struct Keys {
+pub(crate) struct Keys {
     /// The key for SIGINT, usually Ctrl-C.
-    pub interrupt: Option<u8>,
+    pub(crate) interrupt: Option<u8>,
     /// The key for SIGQUIT.
-    pub quit: Option<u8>,
+    pub(crate) quit: Option<u8>,
     /// The key that ends the input, usually Ctrl-D.
-    pub end: Option<u8>,
+    pub(crate) end: Option<u8>,
     /// Whether the terminal echoes its input.
-    pub echoes: bool,
+    pub(crate) echoes: bool,
 }
 
 /// Opens a terminal. Returns the end for the worker, and the end for its program.
 ///
 /// # Errors
 /// Returns an error if the worker has no `/dev/ptmx`, or all its terminals are in use.
-pub fn open() -> io::Result<(OwnedFd, OwnedFd)> {
+pub(crate) fn open() -> io::Result<(OwnedFd, OwnedFd)> {
     let ours = rustix::fs::open("/dev/ptmx", FLAGS, Mode::empty())?;
     open_program_end(&ours).map(|theirs| (ours, theirs))
 }
@@ -39,8 +37,7 @@ pub fn open() -> io::Result<(OwnedFd, OwnedFd)> {
 ///
 /// # Errors
 /// Returns an error if the descriptor is not the worker's end of a terminal.
-#[doc(hidden)]
-pub fn open_program_end(ours: &OwnedFd) -> io::Result<OwnedFd> {
+pub(crate) fn open_program_end(ours: &OwnedFd) -> io::Result<OwnedFd> {
     let path = format!("/dev/pts/{}", sys::unlock_terminal(ours)?);
     Ok(rustix::fs::open(path, FLAGS, Mode::empty())?)
 }
@@ -49,7 +46,7 @@ pub fn open_program_end(ours: &OwnedFd) -> io::Result<OwnedFd> {
 ///
 /// # Errors
 /// Returns an error if the descriptor is not a terminal.
-pub fn resize(terminal: &OwnedFd, rows: u16, columns: u16) -> io::Result<()> {
+pub(crate) fn resize(terminal: &OwnedFd, rows: u16, columns: u16) -> io::Result<()> {
     sys::resize_terminal(terminal, rows, columns)
 }
 
@@ -57,8 +54,7 @@ pub fn resize(terminal: &OwnedFd, rows: u16, columns: u16) -> io::Result<()> {
 ///
 /// # Errors
 /// Returns an error if the descriptor is not a terminal.
-#[doc(hidden)]
-pub fn keys(terminal: &OwnedFd) -> io::Result<Keys> {
+pub(crate) fn keys(terminal: &OwnedFd) -> io::Result<Keys> {
     let settings = sys::terminal_settings(terminal)?;
     let has = |flag: libc::tcflag_t| settings.c_lflag & flag != 0;
     let key = |index: usize, flag| Some(settings.c_cc[index]).filter(|key| *key != 0 && has(flag));
@@ -74,8 +70,7 @@ pub fn keys(terminal: &OwnedFd) -> io::Result<Keys> {
 ///
 /// # Errors
 /// Returns an error if the descriptor is not a terminal.
-#[doc(hidden)]
-pub fn label(terminal: &OwnedFd, label: u8) -> io::Result<()> {
+pub(crate) fn label(terminal: &OwnedFd, label: u8) -> io::Result<()> {
     let mut settings = sys::terminal_settings(terminal)?;
     settings.c_cc[18] = label;
     sys::set_terminal(terminal, settings)
@@ -85,8 +80,7 @@ pub fn label(terminal: &OwnedFd, label: u8) -> io::Result<()> {
 ///
 /// It sends each byte from the socket as a signal to the terminal's foreground, and answers with
 /// that byte. It ends when the socket closes. gVisor shows the foreground only inside the session.
-#[doc(hidden)]
-pub fn add_signal_relay(command: &mut Command, socket: OwnedFd) {
+pub(crate) fn add_signal_relay(command: &mut Command, socket: OwnedFd) {
     sys::before_exec(command, move || {
         // After a second fork, the program has no child that it has not started.
         let Some(child) = sys::fork(0)? else {

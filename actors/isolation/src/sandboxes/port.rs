@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::confine::__private::is_private;
+use crate::confine::is_private;
 use crate::sandboxes::access::Source;
 use crate::sandboxes::channel::{Channel, Reader};
 use crate::sandboxes::link::{CHUNK_BYTES, STREAMS_MAX};
