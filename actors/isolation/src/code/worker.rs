@@ -15,16 +15,17 @@ use serde::{Deserialize, Serialize};
 use crate::code::{Limits, Run, SyntaxError};
 use crate::confine::{Inside, Task, frame};
 
-pub(crate) const TASK: Task = Task { name: "umbel_code", run: work };
+pub(crate) const TASK: Task =
+    Task { name: "umbel_code", module: "umbel_isolation::code", run: work };
 
 /// The size of the pieces of a file. In Base64, each fits the smallest bound of a frame.
 const FILE_PIECE_BYTES: usize = 9 << 10;
 
 /// Makes this process a worker, if it was started as one. Otherwise returns at once.
 ///
-/// A worker is the program's own binary, started again. The default feature `before-main` calls
-/// this function before `main`. Without that feature, call it first in `main`, before a runtime or
-/// any other thread starts.
+/// A worker is the program's own binary, started again. The feature `before-main`, which `umbel`
+/// enables, calls this function before `main`. Without that feature, call it first in `main`, before
+/// a runtime or any other thread starts.
 pub fn enter() {
     TASK.enter();
 }

@@ -86,7 +86,7 @@ impl Host {
     pub(crate) async fn open(task: Task, options: HostOptions) -> Result<Self, StartError> {
         // A worker that has reached this point would start workers without end.
         if env::var_os(keeper::VARIABLE).is_some() {
-            return Err(StartError::WorkerMissing(task.name));
+            return Err(StartError::WorkerMissing(task.module));
         }
         if !(options.memory_share > 0.0 && options.memory_share <= 1.0) {
             return Err(StartError::Invalid("memory_share must be above 0, and at most 1".into()));
@@ -294,9 +294,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_program_that_never_enters_its_task_is_told_to() {
-        let error = Host::open(Task { name: "absent", run: |_| Ok(()) }, HostOptions::default())
-            .await
-            .unwrap_err();
+        let error = Host::open(
+            Task { name: "absent", module: "absent", run: |_| Ok(()) },
+            HostOptions::default(),
+        )
+        .await
+        .unwrap_err();
         assert!(error.to_string().ends_with("call absent::enter() first in main"), "{error}");
     }
 }

@@ -28,8 +28,10 @@ const MEASURE_EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 250_000_000 };
 /// The work of an isolated process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Task {
-    /// A name that is unique in the program, usually that of the crate.
+    /// A name that is unique in the program. Environment variables carry it to the process.
     pub(crate) name: &'static str,
+    /// The path of the module whose function `enter` runs this task, for errors.
+    pub(crate) module: &'static str,
     /// The function that runs once the process is isolated. It must not start threads.
     pub(crate) run: fn(Inside) -> io::Result<()>,
 }

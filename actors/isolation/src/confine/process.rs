@@ -97,7 +97,7 @@ impl Drop for Keeper {
 
 impl Process {
     pub(crate) async fn start(host: Host, order: Order) -> Result<Started, Unstarted> {
-        let task = host.task.name;
+        let task = host.task;
         let (control, their_control) = net::UnixStream::pair()?;
         let (channel, their_channel) = net::UnixStream::pair()?;
         let (their_stdin, stdin) = io::pipe()?;
@@ -105,7 +105,7 @@ impl Process {
         pass(&control, [their_channel.into(), their_stdin.into()])?;
 
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("umbel-worker").env_clear().env(keeper::VARIABLE, task);
+        command.arg0("umbel-worker").env_clear().env(keeper::VARIABLE, task.name);
         command.envs(env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
         // In a group of its own, the keeper outlives a Ctrl-C and can clean up.
         command.process_group(0);
@@ -125,7 +125,7 @@ impl Process {
         keeper.has_answered = matches!(first, Ok(Ok(Report::Alive)));
         if !keeper.has_answered {
             return Err(Unstarted::Other(match keeper.order.is_probe {
-                true => StartError::WorkerMissing(task),
+                true => StartError::WorkerMissing(task.module),
                 false => StartError::Failed("the worker did not answer".into()),
             }));
         }

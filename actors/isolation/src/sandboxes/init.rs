@@ -36,13 +36,14 @@ use crate::sandboxes::access::Source;
 use crate::sandboxes::level::launcher;
 use crate::sandboxes::link::{Item, Link, Request, Setup, Side, Stream};
 
-pub(crate) const TASK: Task = Task { name: "umbel_sandboxes", run: work };
+pub(crate) const TASK: Task =
+    Task { name: "umbel_sandboxes", module: "umbel_isolation::sandboxes", run: work };
 
 /// Makes this process a part of a sandbox, if it was started as one. Otherwise returns at once.
 ///
-/// The init process of a sandbox is the program's own binary. The default feature `before-main`
-/// calls this function before `main`. Without that feature, call it first in `main`, before a
-/// runtime or any other thread starts.
+/// The init process of a sandbox is the program's own binary. The feature `before-main`, which
+/// `umbel` enables, calls this function before `main`. Without that feature, call it first in `main`,
+/// before a runtime or any other thread starts.
 pub fn enter() {
     TASK.enter();
 }
