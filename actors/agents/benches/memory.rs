@@ -1,8 +1,8 @@
 //! The speed and the recall of searches for notes.
 //!
 //! ```sh
-//! cargo bench -p umbel-memory --bench memory                # all parts
-//! cargo bench -p umbel-memory --bench memory -- notes scan  # the named parts
+//! cargo bench -p umbel-agents --bench memory                # all parts
+//! cargo bench -p umbel-agents --bench memory -- notes scan  # the named parts
 //! ```
 //!
 //! `TEST_DIVISOR=10` divides the sizes. `recall` and `pgvector` need `TEST_VECTORS`, a file that `embed.py` writes.

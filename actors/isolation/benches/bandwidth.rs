@@ -1,7 +1,7 @@
 //! The rates of a download from a local server and of a large write, under a limit.
 //!
 //! ```sh
-//! cargo bench -p umbel-sandboxes --bench bandwidth -- [MB_PER_S] [process] [container] [runc] [crun] [vm]
+//! cargo bench -p umbel-isolation --bench bandwidth -- [MB_PER_S] [process] [container] [runc] [crun] [vm]
 //! ```
 //!
 //! Each transfer should take eight seconds. The benchmark fails if a rate is not within a fifth of the limit.

@@ -1,7 +1,7 @@
 //! The speed of sandboxes and of code execution.
 //!
 //! ```sh
-//! cargo bench -p umbel-sandboxes --bench untrusted -- [pool] [start] [pause] [hibernate] [warm] [throughput] [siege]
+//! cargo bench -p umbel-isolation --bench untrusted -- [pool] [start] [pause] [hibernate] [warm] [throughput] [siege]
 //! ```
 
 #[cfg(target_os = "linux")]

@@ -51,7 +51,6 @@ mod channel;
 mod check;
 mod command;
 mod create;
-mod entrance;
 mod error;
 mod files;
 #[cfg(feature = "http")]
@@ -61,6 +60,7 @@ mod instance;
 mod job;
 mod level;
 mod link;
+mod manager;
 mod network;
 mod options;
 mod pool;
@@ -80,12 +80,12 @@ pub use bandwidth::Bandwidth;
 pub use check::HostCheck;
 pub use command::{Command, Done, Exit};
 pub use create::Create;
-pub use entrance::Sandboxes;
 pub use error::SandboxError;
 pub use files::{DoneWithFiles, Download, FileEntry, FileKind};
 pub use init::enter;
 pub use job::{Chunk, JobOutput, JobRef, JobView, Start, TerminalSize};
 pub use level::{ContainerRuntime, HostSupport, Level};
+pub use manager::Sandboxes;
 pub use network::Network;
 pub use options::{SandboxesOptions, Tools};
 pub use pool::{PoolOptions, PoolView};
@@ -98,6 +98,6 @@ pub use view::SandboxView;
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::sandboxes::entrance::{adopt_options, ended, has_files, has_state_directory};
+    pub use crate::sandboxes::manager::{adopt_options, ended, has_files, has_state_directory};
     pub use crate::sandboxes::transfer::{export, import};
 }

@@ -1,8 +1,8 @@
 //! The rate and the delay of messages between agents on two nodes, over TLS.
 //!
 //! ```sh
-//! cargo bench -p umbel-cluster-agents --bench messages                  # all parts
-//! cargo bench -p umbel-cluster-agents --bench messages -- plain sealed  # the named parts
+//! cargo bench -p umbel-bridges --bench messages                  # all parts
+//! cargo bench -p umbel-bridges --bench messages -- plain sealed  # the named parts
 //! ```
 //!
 //! `TEST_DIVISOR=10` divides the number of agents.

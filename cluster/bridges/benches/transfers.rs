@@ -1,6 +1,6 @@
 //! A trial with real processes: transfers between accounts, while a node or PostgreSQL is killed every 10 s.
 //!
-//! `cargo bench -p umbel-cluster-durable --bench transfers -- TRANSFERS MINUTES [voters]`
+//! `cargo bench -p umbel-bridges --bench transfers -- TRANSFERS MINUTES [voters]`
 //!
 //! Four nodes hold the accounts, over TLS. Three are killed in turn. The fourth is this process, which makes
 //! all transfers under ids, and so knows what each account must have in the end. The ownership has a shared

@@ -5,8 +5,8 @@
 
 mod anchors;
 mod departure;
-mod directory;
 mod envelope;
+mod handle;
 mod inbox;
 mod replays;
 mod sandboxes;
@@ -15,10 +15,10 @@ mod seats;
 mod topic;
 
 pub use anchors::NodeAnchors;
-pub use directory::{ClusterAgent, ClusterAgents, ClusterError};
+pub use handle::{ClusterAgent, ClusterAgents, ClusterError};
 
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::agents::directory::Membership;
+    pub use crate::agents::handle::Membership;
 }

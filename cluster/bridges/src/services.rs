@@ -1,9 +1,6 @@
 //! Services on the nodes of a cluster: a [`Directory`] of [`umbel_services`] that uses the registry
 //! of a [`Node`].
 //!
-//! This is a separate crate, so that `umbel_services` does not depend on clusters, and programs
-//! that use only nodes do not compile services.
-//!
 //! ```no_run
 //! # use serde::{Deserialize, Serialize};
 //! # use umbel::services::{CallContext, Failure, Handle, Method, Methods, Service};

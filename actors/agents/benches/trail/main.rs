@@ -1,8 +1,8 @@
 //! The speed of the audit trail, and changes to a long one.
 //!
 //! ```sh
-//! cargo bench -p umbel-trail --bench trail               # all parts
-//! cargo bench -p umbel-trail --bench trail -- tampering  # the named parts
+//! cargo bench -p umbel-agents --bench trail               # all parts
+//! cargo bench -p umbel-agents --bench trail -- tampering  # the named parts
 //! ```
 //!
 //! `TEST_DIVISOR=10` divides the sizes.

@@ -25,7 +25,7 @@
 //!
 //! A schema is not compared with the tools. It has at most 32 records and sets, and an expression at most 32 levels.
 //!
-//! This crate switches on serde_json's feature `preserve_order` for the whole program.
+//! The feature `cedar` switches on serde_json's feature `preserve_order` for the whole program.
 
 mod labels;
 mod policies;

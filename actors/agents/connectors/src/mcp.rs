@@ -7,7 +7,7 @@
 //! changed, and [`Signatures`] one whose SchemaPin signature is wrong.
 //!
 //! In the other direction, `McpEndpoint` offers methods of services and kinds of agents to MCP clients. It needs
-//! the feature `mcp-server` of `umbel`.
+//! the feature `mcp-server`.
 
 mod connection;
 mod content;
@@ -18,8 +18,8 @@ mod error;
 mod link;
 mod pins;
 mod server;
-mod servers;
 mod signatures;
+mod source;
 mod token;
 
 pub use credentials::ClientCredentials;
@@ -29,12 +29,12 @@ pub use error::McpError;
 pub use link::Withheld;
 pub use pins::Pins;
 pub use server::McpServer;
-pub use servers::Mcp;
 pub use signatures::Signatures;
+pub use source::Mcp;
 pub use umbel_config::secret::Secret;
 
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::mcp::servers::{Running, start_within};
+    pub use crate::mcp::source::{Running, start_within};
 }

@@ -1,8 +1,8 @@
 //! Models for agents, by the own APIs of Anthropic, Gemini and OpenAI.
 //!
 //! [`Anthropic`], [`Gemini`] and [`OpenAiResponses`] have the settings, the errors and the bounds of
-//! [`umbel_agents::models::Client`]. The library rig-core writes their requests and reads their answers, but sends nothing
-//! itself. Signed reasoning goes back to the model that has written it, also after a restart.
+//! [`umbel_agents::models::Client`]. The library rig-core writes their requests and reads their answers, but sends
+//! nothing itself. Signed reasoning goes back to the model that has written it, also after a restart.
 //!
 //! ```
 //! use umbel::agents::About;

@@ -1,4 +1,4 @@
-//! Control groups of version 1 and 2. Only groups that this crate creates are limited or removed.
+//! Control groups of version 1 and 2. Only groups that Umbel creates are limited or removed.
 
 use std::fs;
 use std::io::{self, Write};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::os::unix::fs::MetadataExt;
 
-use crate::sandboxes::entrance::Shared;
+use crate::sandboxes::manager::Shared;
 use crate::sandboxes::template::tools;
 use crate::sandboxes::{Create, Level, SandboxError, Sandboxes, Template};
 

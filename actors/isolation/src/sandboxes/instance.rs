@@ -18,8 +18,8 @@ use tokio::time::{Instant, timeout};
 pub(crate) use self::image::Image;
 use crate::confine::{Medium, Process, Role, Spec, StartError, Started, Status, Usage, frame};
 use crate::sandboxes::command::OUTPUT_BYTES_MAX;
-use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::link::{Item, Link, Program, Request, Setup, Side, Stream};
+use crate::sandboxes::manager::Shared;
 use crate::sandboxes::network::Guard;
 use crate::sandboxes::{Command, Done, Exit, Keep, Level, Network, SandboxError, Template};
 

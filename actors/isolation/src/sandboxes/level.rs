@@ -17,7 +17,7 @@ use self::launcher::Launch;
 use self::runc::Runc;
 use self::vm::Qemu;
 use crate::confine::{Binary, Host, IsolationLayers, Role, Spec};
-use crate::sandboxes::entrance::Shared;
+use crate::sandboxes::manager::Shared;
 use crate::sandboxes::template::tools::NEED_A_CGROUP;
 use crate::sandboxes::{Keep, Network, SandboxError, SandboxesOptions, Template};
 

@@ -12,7 +12,7 @@ use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 
 pub(crate) use self::fill::Pool;
-use crate::sandboxes::entrance::Shared;
+use crate::sandboxes::manager::Shared;
 use crate::sandboxes::sandbox::SandboxMessage;
 use crate::sandboxes::sandbox::actor::Event;
 use crate::sandboxes::table::Table;

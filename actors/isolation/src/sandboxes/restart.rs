@@ -9,8 +9,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use umbel_actors::SupervisorRef;
 
-use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::instance::{Image, Plan};
+use crate::sandboxes::manager::Shared;
 use crate::sandboxes::sandbox::actor::Sandbox;
 use crate::sandboxes::store::{Content, Record, Store};
 use crate::sandboxes::table::Entry;

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use umbel_actors::{Address, ChildSpec, Restart, Shutdown, SupervisorRef};
 
 use crate::sandboxes::create::Settings;
-use crate::sandboxes::entrance::{ALL, Shared};
 use crate::sandboxes::instance::{Instance, Plan};
+use crate::sandboxes::manager::{ALL, Shared};
 use crate::sandboxes::network::{Guard, Policy};
 use crate::sandboxes::pool::Pool;
 use crate::sandboxes::sandbox::SandboxMessage;

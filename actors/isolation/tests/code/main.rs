@@ -1,7 +1,7 @@
 //! Limits, the queue and HTTP. Every bomb is finite.
 //!
 //! The suite for all backends is in `examples/tests`, because it needs a cluster. The tests of
-//! isolation and of leftovers are shared with `umbel-sandboxes`, and are in that crate.
+//! isolation and of leftovers are shared with sandboxes, and are in `tests/sandboxes`.
 
 #![cfg(all(target_os = "linux", feature = "before-main"))]
 

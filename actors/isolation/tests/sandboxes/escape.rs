@@ -1,4 +1,4 @@
-//! Operations that succeed outside, and fail in every sandbox and in the workers of `umbel-code`.
+//! Operations that succeed outside, and fail in every sandbox and in the workers of `code`.
 
 use std::fs::{self, File, Permissions};
 use std::net::{TcpListener, UdpSocket};

@@ -1,4 +1,4 @@
-//! Sandboxes at every level that the host has, and the isolation of `umbel-code` beside them.
+//! Sandboxes at every level that the host has, and the isolation of `code` beside them.
 //!
 //! The tests reach only for files, ports and processes that they have created. Every bomb is finite.
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::is_name;
-use crate::sandboxes::entrance::Shared;
 use crate::sandboxes::error::require;
+use crate::sandboxes::manager::Shared;
 use crate::sandboxes::{Level, Network, Resources, SandboxError, Template, pool};
 
 const TEMPLATES_MAX: usize = 100;

@@ -1,4 +1,4 @@
-//! The entry point.
+//! The entry point, and the state that all its sandboxes share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
