@@ -1,5 +1,6 @@
 //! A storage in a directory of the operating system.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -164,13 +165,7 @@ impl Storage for DirStorage {
         let listed = self.run(path, "listed", move || {
             let mut entries = Vec::new();
             for entry in fs::read_dir(at)? {
-                let entry = entry?;
-                let kind = entry.file_type()?;
-                // Entries with an invalid name, and sockets and the like, belong to other programs.
-                let Ok(name) = entry.file_name().into_string() else { continue };
-                if name.parse::<StoragePath>().is_ok() && (kind.is_file() || kind.is_dir()) {
-                    entries.push(Entry { name, is_directory: kind.is_dir() });
-                }
+                entries.extend(nameable(&entry?)?);
                 if entries.len() > ENTRIES_MAX {
                     return Ok(None);
                 }
@@ -181,6 +176,26 @@ impl Storage for DirStorage {
         let path = path.to_string();
         async move { listed.await?.ok_or(StorageError::TooManyEntries { path, max: ENTRIES_MAX }) }
             .boxed()
+    }
+
+    fn list_after(
+        &self,
+        path: &StoragePath,
+        after: &str,
+    ) -> BoxFuture<'static, Result<Vec<Entry>, StorageError>> {
+        let at = self.at(path);
+        let after = after.to_owned();
+        self.run(path, "listed", move || {
+            // The operating system lists in any order, so each page reads the whole directory.
+            let mut first = BTreeSet::new();
+            for entry in fs::read_dir(at)? {
+                first.extend(nameable(&entry?)?.filter(|it| it.name > after));
+                if first.len() > ENTRIES_MAX {
+                    first.pop_last();
+                }
+            }
+            Ok(Vec::from_iter(first))
+        })
     }
 
     fn rename(
@@ -225,6 +240,14 @@ impl Storage for DirStorage {
         }
         .boxed()
     }
+}
+
+/// Returns `None` for an entry with an invalid name, and for a socket or the like. Those belong to other programs.
+fn nameable(entry: &fs::DirEntry) -> io::Result<Option<Entry>> {
+    let kind = entry.file_type()?;
+    let Ok(name) = entry.file_name().into_string() else { return Ok(None) };
+    let is_ours = name.parse::<StoragePath>().is_ok() && (kind.is_file() || kind.is_dir());
+    Ok(is_ours.then_some(Entry { name, is_directory: kind.is_dir() }))
 }
 
 fn refused<T: Send + 'static>(

@@ -105,6 +105,28 @@ pub trait Storage: fmt::Debug + Send + Sync + 'static {
     /// - [`StorageError::Failed`]
     fn list(&self, path: &StoragePath) -> BoxFuture<'static, Result<Vec<Entry>, StorageError>>;
 
+    /// Returns a page of [`list`](Self::list): the first entries whose names sort after `after`, and at most
+    /// [`ENTRIES_MAX`] of them. Pass `""` first, and then the last name of each page, until a page is empty.
+    ///
+    /// [`DirStorage`] lists a directory of any size in this way. A storage that wraps another one should pass
+    /// the call on, because the default calls `list`.
+    ///
+    /// # Errors
+    /// Returns the errors of `list`. Only the default returns [`StorageError::TooManyEntries`].
+    fn list_after(
+        &self,
+        path: &StoragePath,
+        after: &str,
+    ) -> BoxFuture<'static, Result<Vec<Entry>, StorageError>> {
+        let listed = self.list(path);
+        let after = after.to_owned();
+        Box::pin(async move {
+            let mut entries = listed.await?;
+            entries.retain(|it| it.name > after);
+            Ok(entries)
+        })
+    }
+
     /// Renames a file. Replaces the file that has the new name, if there is one.
     ///
     /// The replacement is atomic: at any time, also after a power loss, the name refers to either

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use proptest::prelude::*;
 use tempfile::TempDir;
-use umbel_actors::storage::{DirStorage, OpenMode, Storage, StorageError, StoragePath};
+use umbel_actors::storage::{
+    DirStorage, ENTRIES_MAX, OpenMode, Storage, StorageError, StoragePath,
+};
 use umbel_testkit::storage as conformance;
 
 async fn open(directory: &Path) -> Arc<dyn Storage> {
@@ -27,6 +29,28 @@ async fn a_directory_passes_the_conformance_suite() {
         async move { open(&directory).await }.boxed()
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_directory_that_is_too_full_for_one_list_is_listed_in_pages() {
+    let directory = TempDir::new().unwrap();
+    let full = directory.path().join("full");
+    std::fs::create_dir(&full).unwrap();
+    let names = Vec::from_iter((0..=ENTRIES_MAX).map(|number| format!("{number:06}")));
+    for name in &names {
+        std::fs::File::create(full.join(name)).unwrap();
+    }
+    let storage = open(directory.path()).await;
+    let path: StoragePath = "full".parse().unwrap();
+    assert!(matches!(storage.list(&path).await, Err(StorageError::TooManyEntries { .. })));
+
+    let mut after = "";
+    for expected in names.chunks(ENTRIES_MAX) {
+        let page = storage.list_after(&path, after).await.unwrap();
+        assert!(page.iter().map(|it| &it.name).eq(expected));
+        after = expected.last().unwrap().as_str();
+    }
+    assert!(storage.list_after(&path, after).await.unwrap().is_empty());
 }
 
 proptest! {

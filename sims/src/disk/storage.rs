@@ -110,6 +110,19 @@ impl Storage for SimStorage {
         })
     }
 
+    fn list_after(
+        &self,
+        path: &StoragePath,
+        after: &str,
+    ) -> BoxFuture<'static, Result<Vec<Entry>, StorageError>> {
+        let path = path.clone();
+        let after = after.to_owned();
+        self.boxed(move |state| {
+            let entries = state.names.list(&path)?.into_iter();
+            Ok(entries.filter(|it| it.name > after).take(ENTRIES_MAX).collect())
+        })
+    }
+
     fn rename(
         &self,
         from: &StoragePath,

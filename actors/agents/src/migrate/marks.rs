@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use umbel_actors::storage::{Storage, StorageError};
+use umbel_actors::storage::{Entry, Storage, StorageError};
 
 use crate::trail::files::{self, path};
 
@@ -11,27 +11,45 @@ const VERSION_2: &str = "-2";
 
 /// Moves the files of the flat folder into the subfolders of `root`, which `subfolder` chooses by their names.
 ///
-/// Each file moves atomically, so a later call continues one that was killed. Returns the problem of a folder that is
-/// too full to be listed, because that must not hide the other files.
+/// Holds one page of names at a time. Each file moves atomically, so a later call continues one that was killed.
+///
+/// Returns a problem if the folder is too full for a storage that lists no pages, because that must not hide the
+/// other files.
 pub(crate) async fn divide(
     storage: &dyn Storage,
     root: &str,
     subfolder: fn(&str, &str) -> String,
 ) -> Result<Option<String>, StorageError> {
     let flat = root.strip_suffix(VERSION_2).expect("the folder has version 2");
-    let entries = match storage.list(&path(flat)).await {
-        Ok(entries) => entries,
-        Err(StorageError::NotFound { .. }) => return Ok(None),
-        Err(StorageError::TooManyEntries { max, .. }) => {
-            let problem = format!(
-                "the folder {flat} has more than {max} files, so they are ignored; divide them among the \
-                 subfolders of {root}, as the manual's page on stored formats shows, and restart"
-            );
-            tracing::warn!(target: "umbel::agent", "{problem}");
-            return Ok(Some(problem));
-        }
-        Err(why) => return Err(why),
-    };
+    let mut after = String::new();
+    loop {
+        let page = match storage.list_after(&path(flat), &after).await {
+            Ok(page) => page,
+            Err(StorageError::NotFound { .. }) => return Ok(None),
+            Err(StorageError::TooManyEntries { max, .. }) => {
+                let problem = format!(
+                    "the folder {flat} has more than {max} files, which this storage cannot list, so they are \
+                     ignored; implement `Storage::list_after` for it, and restart"
+                );
+                tracing::warn!(target: "umbel::agent", "{problem}");
+                return Ok(Some(problem));
+            }
+            Err(why) => return Err(why),
+        };
+        let Some(last) = page.last() else { return Ok(None) };
+        after.clone_from(&last.name);
+        move_page(storage, flat, page, root, subfolder).await?;
+    }
+}
+
+/// Moves the marks among `entries` durably out of the folder `flat`.
+async fn move_page(
+    storage: &dyn Storage,
+    flat: &str,
+    entries: Vec<Entry>,
+    root: &str,
+    subfolder: fn(&str, &str) -> String,
+) -> Result<(), StorageError> {
     let mut folders = BTreeMap::<String, Vec<String>>::new();
     for entry in entries {
         // The name of a mark is a digest. Any other file is not Umbel's.
@@ -50,7 +68,7 @@ pub(crate) async fn divide(
         storage.sync_directory(&path(&folder)).await?;
         storage.sync_directory(&path(flat)).await?;
     }
-    Ok(None)
+    Ok(())
 }
 
 /// Moves a file. If the target exists, that is the later one, and the file is removed.

@@ -45,6 +45,10 @@ impl Storage for Subfolder {
         self.disk.list(&self.at(path))
     }
 
+    fn list_after(&self, path: &StoragePath, after: &str) -> Pending<Vec<Entry>> {
+        self.disk.list_after(&self.at(path), after)
+    }
+
     fn rename(&self, from: &StoragePath, to: &StoragePath) -> Pending<()> {
         self.disk.rename(&self.at(from), &self.at(to))
     }
