@@ -1,6 +1,5 @@
 //! The agents of a module.
 
-#[cfg(feature = "http")]
 pub(crate) mod routes;
 mod running;
 #[cfg(feature = "ownership")]

@@ -39,7 +39,6 @@ mod database;
 mod durable;
 mod end;
 mod error;
-#[cfg(feature = "http")]
 mod http;
 mod log;
 #[cfg(feature = "mcp")]
@@ -62,7 +61,6 @@ mod projections;
 mod register;
 #[cfg(feature = "ownership")]
 mod registered;
-#[cfg(feature = "http")]
 mod routes;
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 mod sandboxes;

@@ -150,7 +150,6 @@ mod view;
 
 #[doc(hidden)]
 pub mod __private {
-    #[cfg(feature = "http")]
     pub use crate::modules::builder::change_server;
     pub use crate::modules::builder::register_only;
     #[cfg(feature = "database")]
@@ -165,7 +164,6 @@ pub mod __private {
 pub use builder::{Plan, RuntimeBuilder};
 #[cfg(feature = "database")]
 pub use config::DatabaseConfig;
-#[cfg(feature = "http")]
 pub use config::{ADMIN_ADDRESS, AdminConfig, HttpConfig};
 pub use config::{ENVIRONMENT_PREFIX, RuntimeConfig};
 #[cfg(feature = "database")]

@@ -186,7 +186,7 @@ pub trait Register {
     ///
     /// `make` returns, for example, [`Agents::routes`](umbel_agents::Agents::routes). It runs after
     /// each start or reload of the agents.
-    #[cfg(all(feature = "agents", feature = "http"))]
+    #[cfg(feature = "agents")]
     fn agent_routes(
         &mut self,
         prefix: &str,
@@ -331,7 +331,7 @@ impl AppBuilder {
     }
 
     /// Serves routes of the application's own agents below a prefix, as [`Register::agent_routes`] does.
-    #[cfg(all(feature = "agents", feature = "http"))]
+    #[cfg(feature = "agents")]
     pub fn agent_routes(
         self,
         prefix: &str,

@@ -137,9 +137,7 @@ impl Settings {
                 "`[cluster]`, `[observe]` and `app.probes` need the feature `ownership` of umbel",
             );
         }
-        #[cfg(feature = "http")]
-        self.check_http()?;
-        Ok(())
+        self.check_http()
     }
 
     pub(crate) fn start_within(&self) -> Duration {
@@ -234,12 +232,9 @@ fn read(
         }
         implied.push((format!("{ENVIRONMENT_PREFIX}DATABASE__URL"), url));
     }
-    if cfg!(feature = "http")
-        && let Some(port) = variable("PORT")?
-    {
+    if let Some(port) = variable("PORT")? {
         let wrong = |_| AppError::Start(format!("PORT is {port:?}: set a number from 0 to 65535"));
         let listen = format!("0.0.0.0:{}", port.parse::<u16>().map_err(wrong)?);
-        #[cfg(feature = "http")]
         if let Some(config) = &mut config {
             config.http.get_or_insert_with(|| crate::modules::HttpConfig::new(&listen));
         }
@@ -279,7 +274,6 @@ fn is_deployed(config: &RuntimeConfig) -> bool {
         config.cluster.as_ref().is_some_and(|it| !it.voters.is_empty()),
         #[cfg(feature = "database")]
         config.database.is_some(),
-        #[cfg(feature = "http")]
         config.http.as_ref().is_some_and(|it| !crate::http::is_loopback(it)),
     ];
     signs.contains(&true)

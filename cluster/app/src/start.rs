@@ -275,9 +275,7 @@ fn runtime_of(app: &App) -> RuntimeBuilder {
     if !app.is_alone() {
         runtime = crate::modules::cluster::OnNode::node(runtime, app.node());
     }
-    #[cfg(feature = "http")]
-    let runtime = crate::http::with_server(runtime, app);
-    runtime
+    crate::http::with_server(runtime, app)
 }
 
 /// Prints that the application is ready, whatever the level of the log.
@@ -293,7 +291,6 @@ fn announce(app: &App) {
         return;
     }
     let line = format!("{} is ready", app.name());
-    #[cfg(feature = "http")]
     let line = match app.http_addresses().first() {
         Some(address) => format!("{line} at http://{address}"),
         None => line,

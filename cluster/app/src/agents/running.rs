@@ -23,7 +23,6 @@ const NEEDS_FEATURE: &str = "agents on several nodes need the feature `cluster-a
 
 pub(super) struct Running {
     pub(super) control: Control,
-    #[cfg(feature = "http")]
     pub(super) routers: super::routes::Routers,
     #[cfg(feature = "cluster-agents")]
     membership: Option<Membership>,
@@ -37,7 +36,6 @@ impl Running {
     fn new(control: Control) -> Self {
         Self {
             control,
-            #[cfg(feature = "http")]
             routers: super::routes::Routers::default(),
             #[cfg(feature = "cluster-agents")]
             membership: None,

@@ -7,16 +7,12 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use umbel_actors::System;
-#[cfg(feature = "http")]
 use umbel_http::HttpServerBuilder;
 use umbel_services::Directory;
-#[cfg(feature = "http")]
 use umbel_services::Failure;
 
-#[cfg(feature = "http")]
 use crate::modules::config::HttpConfig;
 use crate::modules::config::RuntimeConfig;
-#[cfg(feature = "http")]
 use crate::modules::context::ModuleContext;
 use crate::modules::error::{BuildError, StartRuntimeError};
 use crate::modules::events::EventBus;
@@ -25,7 +21,6 @@ use crate::modules::options::RuntimeOptions;
 use crate::modules::order::{OrderError, order};
 #[cfg(feature = "database")]
 use crate::modules::runtime::DatabaseParts;
-#[cfg(feature = "http")]
 use crate::modules::runtime::HttpParts;
 use crate::modules::runtime::{Parts, Runtime};
 
@@ -45,7 +40,6 @@ pub struct RuntimeBuilder {
     elsewhere: BTreeSet<String>,
     #[cfg(feature = "database")]
     database: Option<umbel_database::Database>,
-    #[cfg(feature = "http")]
     http: HttpParts,
 }
 
@@ -80,7 +74,6 @@ impl RuntimeBuilder {
             elsewhere: BTreeSet::new(),
             #[cfg(feature = "database")]
             database: None,
-            #[cfg(feature = "http")]
             http: HttpParts::default(),
         }
     }
@@ -137,7 +130,6 @@ impl RuntimeBuilder {
     }
 
     /// Serves HTTP on the first free one of these addresses as soon as a module has routes, unless a server is configured.
-    #[cfg(feature = "http")]
     #[doc(hidden)]
     pub fn http_if_routes(mut self, addresses: Vec<String>) -> Self {
         self.http.default_addresses = addresses;
@@ -145,7 +137,6 @@ impl RuntimeBuilder {
     }
 
     /// Adds a condition to `/readyz`.
-    #[cfg(feature = "http")]
     #[doc(hidden)]
     pub fn ready_when(
         mut self,
@@ -178,14 +169,12 @@ impl RuntimeBuilder {
 
     /// Serves the modules' routes over HTTP, with an admin API if `config` has one. Default: as
     /// configured.
-    #[cfg(feature = "http")]
     pub fn http(mut self, config: HttpConfig) -> Self {
         self.http.config = Some(config);
         self
     }
 
     /// Sets the limits of the HTTP servers.
-    #[cfg(feature = "http")]
     pub fn http_options(mut self, options: umbel_http::HttpOptions) -> Self {
         self.http.options = options;
         self
@@ -195,14 +184,12 @@ impl RuntimeBuilder {
     /// load balancers stop sending requests. [`Runtime::shutdown_on_signal`] waits for this delay,
     /// but for at most half of its time. Default: 5 s in Kubernetes (if `KUBERNETES_SERVICE_HOST`
     /// is set), otherwise no delay.
-    #[cfg(feature = "http")]
     pub fn http_shutdown_delay(mut self, delay: std::time::Duration) -> Self {
         self.http.shutdown_delay = Some(delay);
         self
     }
 
     /// Serves these metrics at `/metrics`. Without this call, that path does not exist.
-    #[cfg(feature = "http")]
     pub fn metrics(mut self, metrics: umbel_http::Metrics) -> Self {
         self.http.metrics = Some(metrics);
         self
@@ -215,7 +202,6 @@ impl RuntimeBuilder {
     /// A layer sees the request's whole path. For the module's route `/`, that is the prefix without a last slash.
     ///
     /// These layers do not see the errors of the server itself, such as the 504 of a deadline. For CORS, use `AppBuilder::layer`.
-    #[cfg(feature = "http")]
     pub fn routes_through(
         mut self,
         layer: impl Fn(axum::Router) -> axum::Router + Send + Sync + 'static,
@@ -295,10 +281,8 @@ impl RuntimeBuilder {
             (name, module)
         };
         let modules = order.into_iter().map(in_order).collect();
-        #[cfg(feature = "http")]
         let http = self.http.config.or_else(|| self.config.http.clone());
         let options = self.options;
-        #[cfg(feature = "http")]
         let options = {
             let drain = http.as_ref().and_then(|http| http.drain);
             RuntimeOptions { drain: drain.unwrap_or(options.drain), ..options }
@@ -315,7 +299,6 @@ impl RuntimeBuilder {
                 },
                 open: self.database,
             },
-            #[cfg(feature = "http")]
             http: HttpParts {
                 shutdown_delay: http
                     .as_ref()
@@ -385,7 +368,6 @@ impl Plan {
 }
 
 /// Changes the server for the modules' routes before it starts. `change` gets a context with the runtime's name.
-#[cfg(feature = "http")]
 pub fn change_server(
     mut runtime: RuntimeBuilder,
     change: impl Fn(HttpServerBuilder, &ModuleContext) -> Result<HttpServerBuilder, Failure>
@@ -418,7 +400,6 @@ pub fn program(plan: &Plan) -> &umbel_database::__private::Program {
 /// Returns the error of the start, or that of the first module.
 pub async fn register_only(plan: Plan) -> Result<(), StartRuntimeError> {
     let parts = plan.parts;
-    #[cfg(feature = "http")]
     let parts = Parts { http: HttpParts::default(), ..parts };
     let runtime = Runtime::start(parts, &plan.handle, Vec::new()).await?;
     Ok(runtime.register_only(plan.modules)?)

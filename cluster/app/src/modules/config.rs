@@ -7,16 +7,13 @@ mod sections;
 use std::collections::{BTreeMap, BTreeSet};
 #[cfg(feature = "database")]
 use std::num::NonZeroU32;
-#[cfg(feature = "http")]
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-#[cfg(any(feature = "database", feature = "http"))]
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::Value;
-#[cfg(any(feature = "database", feature = "http"))]
 use umbel_config::optional_duration;
 use umbel_config::{Source, Tree, environment, translate_sage};
 use umbel_services::{ConfigError, ConfigFormat, ConfigReader, ServicesConfig};
@@ -73,7 +70,6 @@ pub struct RuntimeConfig {
     #[cfg(feature = "database")]
     pub database: Option<DatabaseConfig>,
     /// The HTTP server for the modules' routes. Default: no server.
-    #[cfg(feature = "http")]
     pub http: Option<HttpConfig>,
     #[doc(hidden)]
     pub app: Option<AppSection>,
@@ -163,7 +159,6 @@ pub struct DatabaseConfig {
 
 /// The settings of a runtime's HTTP server. Unset values are taken from the program's options,
 /// which default to those of [`HttpOptions`](umbel_http::HttpOptions).
-#[cfg(feature = "http")]
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 #[non_exhaustive]
@@ -216,7 +211,6 @@ pub struct HttpConfig {
 ///
 /// Errors are returned as problem details (RFC 9457) with status 404, 409, 422 or 503, and 504 if a
 /// module took too long to start.
-#[cfg(feature = "http")]
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 #[non_exhaustive]
@@ -230,16 +224,13 @@ pub struct AdminConfig {
 }
 
 /// The default address of the admin API.
-#[cfg(feature = "http")]
 pub const ADMIN_ADDRESS: &str = "127.0.0.1:7480";
 
-#[cfg(feature = "http")]
 fn admin_address() -> String {
     ADMIN_ADDRESS.to_owned()
 }
 
 /// Overwrites an option if a value was configured.
-#[cfg(any(feature = "database", feature = "http"))]
 fn set<T>(option: &mut T, configured: Option<T>) {
     if let Some(configured) = configured {
         *option = configured;
@@ -291,7 +282,6 @@ impl DatabaseConfig {
     }
 }
 
-#[cfg(feature = "http")]
 impl HttpConfig {
     /// Returns the settings of a server that listens on this address, without an admin API.
     pub fn new(listen: impl Into<String>) -> Self {
@@ -485,7 +475,6 @@ impl std::fmt::Debug for RuntimeConfig {
             .field("services", &self.services);
         #[cfg(feature = "database")]
         shown.field("database", &self.database);
-        #[cfg(feature = "http")]
         shown.field("http", &self.http);
         shown.finish()
     }

@@ -99,7 +99,6 @@ pub enum LoadError {
     },
     /// The configuration now has an unusable admin token. The runtime keeps the previous
     /// configuration, and its token.
-    #[cfg(feature = "http")]
     #[error("invalid `http.admin.token`, so the previous one stays valid: {0}")]
     AdminToken(#[source] umbel_http::BearerError),
     /// The module needs a database, but the runtime was started without one.
@@ -143,7 +142,6 @@ pub enum LoadError {
         why: String,
     },
     /// The module's routes could not be mounted.
-    #[cfg(feature = "http")]
     #[error("module '{module}': {why}")]
     Mount {
         /// The module.
@@ -264,11 +262,9 @@ pub enum StartRuntimeError {
     #[error("failed to open the runtime's database: {0}")]
     Database(#[from] umbel_database::OpenError),
     /// An HTTP server could not be started.
-    #[cfg(feature = "http")]
     #[error(transparent)]
     Http(#[from] umbel_http::StartError),
     /// The token of the admin API is invalid.
-    #[cfg(feature = "http")]
     #[error("invalid token for the admin API: {0}")]
     Token(#[from] umbel_http::BearerError),
 }

@@ -64,7 +64,6 @@ pub trait Module: Send + Sync + 'static {
     /// The routes are available from the time the module has started until it is stopped. If the
     /// router is empty, nothing is mounted. The runtime calls this method once for each instance,
     /// after [`on_register`](Module::on_register).
-    #[cfg(feature = "http")]
     fn routes(&self, context: &ModuleContext) -> axum::Router {
         let _ = context;
         axum::Router::new()
@@ -75,7 +74,6 @@ pub trait Module: Send + Sync + 'static {
     ///
     /// If the module has [`routes`](Module::routes), no other module may have a prefix or a route at or below this
     /// path. Only `/` can be shared, as long as the routes differ.
-    #[cfg(feature = "http")]
     fn prefix(&self) -> String {
         format!("/{}", self.name())
     }
@@ -173,9 +171,7 @@ pub(crate) trait AnyModule: Send + Sync {
     fn needs(&self) -> Needs;
     #[cfg(feature = "database")]
     fn migrations(&self) -> &[umbel_database::Migration];
-    #[cfg(feature = "http")]
     fn routes(&self, context: &ModuleContext) -> Result<axum::Router, Failure>;
-    #[cfg(feature = "http")]
     fn prefix(&self) -> String;
     fn on_register(&self, module: &mut Registration) -> Result<(), Failure>;
     fn on_startup<'a>(&'a self, context: &'a ModuleContext) -> BoxFuture<'a, Result<(), Failure>>;
@@ -217,13 +213,11 @@ impl<M: Module> AnyModule for M {
         Module::migrations(self)
     }
 
-    #[cfg(feature = "http")]
     fn routes(&self, context: &ModuleContext) -> Result<axum::Router, Failure> {
         // axum panics if two routes overlap.
         contained::run(|| Module::routes(self, context)).map_err(panicked)
     }
 
-    #[cfg(feature = "http")]
     fn prefix(&self) -> String {
         Module::prefix(self)
     }

@@ -61,7 +61,6 @@ impl Default for RuntimeOptions {
     }
 }
 
-#[cfg(feature = "http")]
 impl RuntimeOptions {
     /// Returns the longest time that a change of the modules can take once it has begun.
     pub(crate) fn longest_change(&self) -> Duration {

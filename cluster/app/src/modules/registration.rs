@@ -28,7 +28,6 @@ pub struct Registration {
     pub(crate) handlers: Vec<(&'static str, EventOptions, Handler)>,
     pub(crate) parts: Vec<Arc<dyn Part>>,
     pub(crate) tasks: Vec<TaskSpec>,
-    #[cfg(feature = "http")]
     pub(crate) routers: Vec<axum::Router>,
     pub(crate) strategy: Strategy,
     pub(crate) intensity: Intensity,
@@ -65,7 +64,6 @@ impl Registration {
             handlers: Vec::new(),
             parts: Vec::new(),
             tasks: Vec::new(),
-            #[cfg(feature = "http")]
             routers: Vec::new(),
             strategy: Strategy::OneForOne,
             intensity,
@@ -176,7 +174,6 @@ impl Registration {
     }
 
     /// Adds routes with their whole paths. The module's [`prefix`](crate::modules::Module::prefix) does not apply to them.
-    #[cfg(feature = "http")]
     pub fn routes(&mut self, routes: axum::Router) -> &mut Self {
         self.routers.push(routes);
         self

@@ -9,14 +9,11 @@
 //! * [`Runtime`] is the handle for programs, which `admin` and `inspect` offer to operators;
 //! * `serve` and `start` put everything together.
 
-#[cfg(feature = "http")]
 mod admin;
-#[cfg(feature = "http")]
 mod admin_token;
 mod availability;
 mod background;
 mod change;
-#[cfg(feature = "http")]
 mod http;
 mod inspect;
 mod instance;
@@ -28,7 +25,6 @@ mod pump;
 mod requests;
 mod retiring;
 mod sections;
-#[cfg(feature = "http")]
 mod serve;
 mod shared;
 mod shutdown;
@@ -49,7 +45,6 @@ use umbel_services::ServiceManager;
 
 #[cfg(feature = "database")]
 pub(crate) use self::parts::DatabaseParts;
-#[cfg(feature = "http")]
 pub(crate) use self::parts::HttpParts;
 pub(crate) use self::parts::Parts;
 use self::shared::Shared;
@@ -166,14 +161,12 @@ impl Runtime {
     }
 
     /// Returns the addresses of the server for the modules' routes. Empty if there is no such server.
-    #[cfg(feature = "http")]
     #[must_use]
     pub fn http_addresses(&self) -> Vec<std::net::SocketAddr> {
         self.shared.http.addresses()
     }
 
     /// Returns the addresses of the admin API. Empty if there is none.
-    #[cfg(feature = "http")]
     #[must_use]
     pub fn admin_addresses(&self) -> Vec<std::net::SocketAddr> {
         self.shared.http.admin_addresses()

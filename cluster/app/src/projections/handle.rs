@@ -162,7 +162,6 @@ impl Handles {
     }
 }
 
-#[cfg(feature = "http")]
 impl From<CaughtUpError> for umbel_http::Problem {
     fn from(why: CaughtUpError) -> Self {
         match why {

@@ -74,7 +74,6 @@ impl Module for Failing {
         if let Some(tool) = self.tool.clone() {
             module.part(tool);
         }
-        #[cfg(feature = "http")]
         module.routes(
             axum::Router::new().route(&format!("/{}", self.name), axum::routing::get("up")),
         );
@@ -183,7 +182,6 @@ async fn an_optional_module_whose_check_fails_is_tried_again_unless_a_necessary_
     assert!(runtime.modules().iter().all(|it| it.state == ModuleState::Running));
 }
 
-#[cfg(feature = "http")]
 #[tokio::test]
 async fn the_routes_of_optional_modules_that_are_down_at_the_start_answer_503() {
     let a = Failing { is_optional: true, ..module("a", &[], &Log::default()) };

@@ -43,7 +43,6 @@ pub(super) struct Instance {
     pub(super) views: Vec<ServiceView>,
     /// The state of the module, which all of its instances share.
     pub(super) availability: Arc<Availability>,
-    #[cfg(feature = "http")]
     pub(super) routers: Vec<axum::Router>,
     parts: Vec<Arc<dyn Part>>,
     pub(super) tasks: Vec<Task>,
@@ -145,7 +144,6 @@ impl Instance {
             offers,
             views,
             availability,
-            #[cfg(feature = "http")]
             routers: registration.routers,
             parts: registration.parts,
             tasks,
@@ -183,13 +181,11 @@ impl Instance {
         self.status.start()
     }
 
-    #[cfg(feature = "http")]
     pub(super) fn status(&self) -> &Arc<InstanceStatus> {
         &self.status
     }
 
     /// Returns a flag that is set while the routes should answer 503, because the application starts.
-    #[cfg(feature = "http")]
     pub(super) fn is_held(&self) -> Arc<std::sync::atomic::AtomicBool> {
         self.context.resources().holds_routes.clone()
     }

@@ -15,7 +15,6 @@ use umbel_actors::{
 use umbel_services::ServiceView;
 
 use super::availability::{Availability, Available};
-#[cfg(feature = "http")]
 use super::http::Mount;
 use super::instance::Instance;
 use super::retiring::Retiring;
@@ -30,7 +29,6 @@ pub(super) struct Loaded {
     /// The supervisor of the instance that serves. If it ends, the module has failed.
     serving: watch::Sender<Option<ActorCell>>,
     pub(super) retiring: Retiring,
-    #[cfg(feature = "http")]
     pub(super) mount: Mount,
 }
 
@@ -42,7 +40,6 @@ impl Loaded {
             starts: Mutex::default(),
             serving: watch::Sender::new(None),
             retiring: Retiring::default(),
-            #[cfg(feature = "http")]
             mount: Mount::default(),
         })
     }

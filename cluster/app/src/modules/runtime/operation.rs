@@ -59,9 +59,7 @@ impl Shared {
             self.migrate(&new_module).await?;
             let generation = self.next_generation(&module);
             let instance = self.prepare(new_module, generation, None)?;
-            #[cfg(feature = "http")]
             let routes = self.http.prepare(&instance)?;
-            #[cfg(feature = "http")]
             if let Some(routes) = &routes {
                 self.serve_by_default(&module).await?;
                 if instance.context.is_optional() {
@@ -83,7 +81,6 @@ impl Shared {
                 if is_late {
                     instance.check_parts().await?;
                 }
-                #[cfg(feature = "http")]
                 self.http.mount(&module, &loaded.mount, routes)?;
                 // The runtime may have stopped in the meantime, together with everything that it had
                 // started.
@@ -168,13 +165,7 @@ impl Shared {
 
     /// Unmounts a module's routes. Returns the requests that are still running.
     pub(super) fn unmount(&self, loaded: &Loaded) -> PendingRequests {
-        #[cfg(feature = "http")]
-        return self.http.unmount(&loaded.mount);
-        #[cfg(not(feature = "http"))]
-        {
-            let _ = loaded;
-            PendingRequests::default()
-        }
+        self.http.unmount(&loaded.mount)
     }
 
     /// Logs a warning if an instance was stopped before it had finished its work.
@@ -226,9 +217,7 @@ impl Shared {
             let old = loaded.current();
             let new = self.prepare(new_module, generation, Some(&old));
             let new = Arc::new(new.map_err(|why| rolled_back(why.into()))?);
-            #[cfg(feature = "http")]
             let routes = self.http.prepare(&new).map_err(|why| rolled_back(why.into()))?;
-            #[cfg(feature = "http")]
             if routes.is_some() {
                 self.serve_by_default(module).await.map_err(|why| rolled_back(why.into()))?;
             }
@@ -252,17 +241,12 @@ impl Shared {
                     checked = new.check_parts() => checked?,
                     () = self.stopping() => return Err(LoadError::Stopped.into()),
                 }
-                #[cfg(not(feature = "http"))]
-                let requests = PendingRequests::default();
-                #[cfg(feature = "http")]
                 let before = self.http.mounted(&loaded.mount);
-                #[cfg(feature = "http")]
                 let requests = self.http.mount(module, &loaded.mount, routes)?;
                 if loaded.switch(starts, &new, cell) {
                     self.table.publish_offers(&loaded);
                     return Ok(requests);
                 }
-                #[cfg(feature = "http")]
                 self.http.mount(module, &loaded.mount, before)?;
                 Err(restarting())
             };

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use umbel_actors::System;
 use umbel_services::Directory;
 
-#[cfg(feature = "http")]
 use crate::modules::config::HttpConfig;
 use crate::modules::config::RuntimeConfig;
 use crate::modules::events::EventBus;
@@ -29,7 +28,6 @@ pub(crate) struct Parts {
     pub(crate) with_migrations: umbel_database::__private::Program,
     #[cfg(feature = "database")]
     pub(crate) database: DatabaseParts,
-    #[cfg(feature = "http")]
     pub(crate) http: HttpParts,
 }
 
@@ -56,11 +54,9 @@ impl DatabaseParts {
 }
 
 /// A transformation of each module's routes before they are mounted.
-#[cfg(feature = "http")]
 pub(crate) type RouterLayer = Arc<dyn Fn(axum::Router) -> axum::Router + Send + Sync>;
 
 /// A change of the server for the modules' routes. Its context has the runtime's name.
-#[cfg(feature = "http")]
 pub(crate) type ServerChange = Arc<
     dyn Fn(
             umbel_http::HttpServerBuilder,
@@ -71,11 +67,9 @@ pub(crate) type ServerChange = Arc<
 >;
 
 /// A further condition of `/readyz`.
-#[cfg(feature = "http")]
 pub(crate) type Condition = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// The parts from which the servers are started.
-#[cfg(feature = "http")]
 #[derive(Clone, Default)]
 pub(crate) struct HttpParts {
     pub(crate) config: Option<HttpConfig>,

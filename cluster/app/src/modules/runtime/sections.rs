@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-#[cfg(feature = "http")]
 use super::admin_token::AdminToken;
 use super::shared::Shared;
 use crate::modules::config::RuntimeConfig;
@@ -13,7 +12,6 @@ impl Shared {
     pub(super) async fn read_settings(&self, module: &str) -> Result<(), LoadError> {
         let accept = |config: &mut RuntimeConfig| {
             self.check_sections(config, module)?;
-            #[cfg(feature = "http")]
             if let Some(token) = self.http.admin_token.get() {
                 token.reload(config).map_err(LoadError::AdminToken)?;
             }
@@ -27,7 +25,6 @@ impl Shared {
     /// Replaces the configuration for instances that are created from now on.
     pub(super) fn reconfigure(&self, mut config: RuntimeConfig) -> Result<(), LoadError> {
         self.check_sections(&mut config, "")?;
-        #[cfg(feature = "http")]
         if let Some(token) = self.http.admin_token.get() {
             let old = self.resources.settings.latest();
             token.reconfigure(&old, &config).map_err(LoadError::AdminToken)?;
@@ -41,7 +38,6 @@ impl Shared {
     pub(super) fn needs_restart(&self) -> BTreeSet<String> {
         let settings = &self.resources.settings;
         let changed = settings.changed_keys();
-        #[cfg(feature = "http")]
         if self.http.admin_token.get().is_some_and(|it| it.is_written_in(&settings.latest())) {
             return changed.into_iter().filter(|key| key != AdminToken::KEY).collect();
         }

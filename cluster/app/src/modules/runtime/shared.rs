@@ -9,7 +9,6 @@ use tokio::sync::watch;
 use umbel_actors::__private::stages::Deadline;
 use umbel_actors::SupervisorRef;
 
-#[cfg(feature = "http")]
 use super::http::Http;
 use super::table::ModuleTable;
 use super::unloading::Unloading;
@@ -47,9 +46,7 @@ pub(super) struct Shared {
     /// True if the runtime opened the database, and closes it at the end.
     #[cfg(feature = "database")]
     pub(super) owns_database: bool,
-    #[cfg(feature = "http")]
     pub(super) http: Http,
-    #[cfg(feature = "http")]
     pub(super) http_parts: super::parts::HttpParts,
 }
 

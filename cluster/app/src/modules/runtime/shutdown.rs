@@ -31,7 +31,6 @@ impl Staged for Shared {
         Box::pin(async move {
             match stage {
                 Stage::Unready => {
-                    #[cfg(feature = "http")]
                     self.http.announce_shutdown(deadline.left()).await;
                 }
                 Stage::Close => self.close(deadline.left()).await,
@@ -88,7 +87,6 @@ impl Shared {
             } else if jobs.is_empty() {
                 self.close(FINAL_STOP_WITHIN).await;
             } else {
-                #[cfg(feature = "http")]
                 self.http.stop_admin(FINAL_STOP_WITHIN).await;
                 // Durable actors may use the runtime's database, so it stays open until the system ends.
                 let system = system.clone();
@@ -138,7 +136,6 @@ impl Shared {
         // A call of another node that begins late would be cut off.
         let marks: Vec<_> = instances.iter().map(|it| it.mark_as_leaving()).collect();
         let requests = async {
-            #[cfg(feature = "http")]
             if !self.http.stop_modules(until).await {
                 self.resources.losses.add("the HTTP server (requests were cut off)".to_owned());
             }
@@ -245,9 +242,7 @@ impl Shared {
 
     /// Stops the admin API, and closes the database if the runtime has opened it.
     async fn close(&self, within: Duration) {
-        #[cfg(feature = "http")]
         self.http.stop_admin(within.min(FINAL_STOP_WITHIN)).await;
-        let _ = within;
         #[cfg(feature = "database")]
         if self.owns_database
             && let Some(database) = self.resources.database.get()
@@ -300,7 +295,6 @@ impl Drop for ModulesGuard {
         // A runtime that has ended still lists its modules, as unloaded.
         if self.0.ended.borrow().is_none() {
             let _factories = std::mem::take(&mut *self.0.known.lock());
-            #[cfg(feature = "http")]
             self.0.http.drop_servers();
         }
     }

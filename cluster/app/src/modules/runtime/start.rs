@@ -14,7 +14,6 @@ use umbel_actors::{Strategy, Supervisor, System};
 use umbel_services::ServiceManager;
 
 use super::Runtime;
-#[cfg(feature = "http")]
 use super::http::Http;
 use super::loaded::Loaded;
 use super::parts::Parts;
@@ -93,9 +92,7 @@ impl Runtime {
                 owns_system,
                 #[cfg(feature = "database")]
                 owns_database: parts.database.open.is_none(),
-                #[cfg(feature = "http")]
                 http: Http::new(&parts.http),
-                #[cfg(feature = "http")]
                 http_parts: parts.http.clone(),
             });
             shared.resources.system.publish_view("modules", Arc::<Shared>::downgrade(&shared));
@@ -105,7 +102,6 @@ impl Runtime {
             let mut starting = StartGuard::new(Self::new(shared.clone()));
             // Start the server before the modules, so that `/readyz` already answers "not ready". Start it before
             // the database, because a port that is in use would otherwise leave a new database file behind.
-            #[cfg(feature = "http")]
             if let Err(why) = shared.serve(parts.http).await {
                 starting.roll_back().await;
                 return Err(why);
@@ -139,7 +135,6 @@ impl Runtime {
                     tracing::warn!("{warning}");
                 }
             }
-            #[cfg(feature = "http")]
             shared.http.routes().set_incomplete(false);
             Ok(starting.finish())
         })
