@@ -19,7 +19,7 @@ use umbel_bridges::agents::__private::Membership;
 
 use self::running::Running;
 use crate::app::App;
-use crate::modules::__private::{Part, Rank};
+use crate::modules::part::{Part, Rank};
 use crate::modules::{Failure, ModuleContext, Registration};
 
 impl App {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -59,14 +59,10 @@ impl App {
     /// Returns the application of a module.
     ///
     /// # Errors
-    /// Returns an error if the module runs on a plain [`Runtime`].
+    /// Returns an error if the application has ended and was dropped.
     pub fn of(module: &ModuleContext) -> Result<Self, Failure> {
-        let inner = module.extension::<Weak<Erased<Inner>>>().and_then(|it| it.upgrade());
-        inner.map(Self).ok_or_else(|| {
-            Failure::new(format!(
-                "module '{}' needs a running application: start it by `App::builder`",
-                module.name()
-            ))
+        module.resources().app().ok_or_else(|| {
+            Failure::new(format!("module '{}' has no running application", module.name()))
         })
     }
 

@@ -6,12 +6,13 @@ use std::mem::{replace, take};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::modules::{
-    ENVIRONMENT_PREFIX, Failure, Module, Registration, RuntimeBuilder, RuntimeConfig,
-};
-
 use crate::app::App;
 use crate::error::AppError;
+use crate::modules::module::Factory;
+use crate::modules::runtime::HttpParts;
+use crate::modules::{
+    ENVIRONMENT_PREFIX, Failure, Module, Registration, RuntimeConfig, RuntimeOptions,
+};
 use crate::own_module::OwnModule;
 use crate::settings::{Place, Settings};
 
@@ -25,7 +26,7 @@ pub struct AppBuilder {
     pub(crate) config: Option<RuntimeConfig>,
     /// Single settings, as variables.
     pub(crate) forced: BTreeMap<String, String>,
-    pub(crate) runtime: Vec<RuntimeChange>,
+    pub(crate) runtime: ForRuntime,
     /// The changes that the catalog lets pass.
     #[cfg(feature = "durable")]
     pub(crate) accepted: std::collections::BTreeSet<String>,
@@ -35,7 +36,13 @@ pub struct AppBuilder {
     pub(crate) node: crate::node::NodePlan,
 }
 
-pub(crate) type RuntimeChange = Box<dyn FnOnce(RuntimeBuilder) -> RuntimeBuilder + Send>;
+/// The parts of a builder that its runtime gets.
+#[derive(Default)]
+pub(crate) struct ForRuntime {
+    pub(crate) modules: Vec<Factory>,
+    pub(crate) options: Option<RuntimeOptions>,
+    pub(crate) http: HttpParts,
+}
 
 impl App {
     /// Returns a builder for an application. Its files have its name: `NAME.toml`, `NAME.db` and `NAME.data`.
@@ -45,7 +52,7 @@ impl App {
             place: Place::Process,
             config: None,
             forced: BTreeMap::new(),
-            runtime: Vec::new(),
+            runtime: ForRuntime::default(),
             #[cfg(feature = "durable")]
             accepted: Default::default(),
             #[cfg(feature = "durable")]
@@ -58,8 +65,9 @@ impl App {
 
 impl AppBuilder {
     /// Adds a module. `make` creates it each time it is loaded or reloaded.
-    pub fn module<M: Module>(self, make: impl Fn() -> M + Send + Sync + 'static) -> Self {
-        self.with_runtime(|runtime| runtime.module(make))
+    pub fn module<M: Module>(mut self, make: impl Fn() -> M + Send + Sync + 'static) -> Self {
+        self.runtime.modules.push(Factory::new(make));
+        self
     }
 
     /// Adds parts as [`Module::on_register`] does. The function runs again at each reload.
@@ -97,13 +105,21 @@ impl AppBuilder {
         self
     }
 
-    /// Changes the runtime after the settings were applied, for example its options. Leave its system, its database
-    /// and its configuration as they are.
-    pub fn with_runtime(
-        mut self,
-        change: impl FnOnce(RuntimeBuilder) -> RuntimeBuilder + Send + 'static,
-    ) -> Self {
-        self.runtime.push(Box::new(change));
+    /// Sets the time limits and restart limits of the modules.
+    ///
+    /// Without this call, `startup` is the setting `app.start_within`, and `drain` and `shutdown` are at least
+    /// `app.shutdown_within`. The setting `http.drain` overrides `drain` in both cases.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use umbel::{App, modules::RuntimeOptions};
+    ///
+    /// let options = RuntimeOptions { event: Duration::from_secs(120), ..RuntimeOptions::default() };
+    /// let shop = App::builder("shop").runtime_options(options);
+    /// # drop(shop);
+    /// ```
+    pub fn runtime_options(mut self, options: RuntimeOptions) -> Self {
+        self.runtime.options = Some(options);
         self
     }
 }

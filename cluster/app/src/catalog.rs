@@ -28,7 +28,8 @@ use self::review::{Program, Review, Stage};
 use self::rows::Rows;
 use crate::app::App;
 use crate::builder::AppBuilder;
-use crate::modules::{Failure, ModuleContext, ModuleState, Plan};
+use crate::modules::plan::Plan;
+use crate::modules::{Failure, ModuleContext, ModuleState};
 use crate::settings::{Deployment, Settings};
 
 /// The pause after the database has failed, or another node has changed an entry first.

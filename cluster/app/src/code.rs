@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use umbel_actors::System;
 use umbel_isolation::code::{Code, CodeOptions};
 
-use crate::modules::__private::Part;
+use crate::modules::part::Part;
 use crate::modules::{Failure, Registration};
 
 /// The workers of one instance of a module. After a reload, they end when the instance is dropped.

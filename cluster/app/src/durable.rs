@@ -16,7 +16,7 @@ use crate::app::App;
 use crate::catalog::{self, Comparison, Entry};
 use crate::database::Data;
 use crate::error::AppError;
-use crate::modules::__private::Part;
+use crate::modules::part::Part;
 use crate::modules::{Failure, ModuleContext, Registration};
 use crate::settings::{Deployment, Settings};
 

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Request;
@@ -9,12 +10,19 @@ use axum::response::IntoResponse;
 use axum::routing::Route;
 use serde::de::DeserializeOwned;
 use tower::{Layer, Service};
+use umbel_http::{HttpServerBuilder, Metrics};
 
 use crate::app::App;
 use crate::builder::AppBuilder;
-use crate::modules::__private::{SHUTDOWN_DELAY, change_server};
-use crate::modules::{Failure, HttpConfig, RuntimeBuilder};
+use crate::modules::runtime::HttpParts;
+use crate::modules::{Failure, HttpConfig, ModuleContext};
 use crate::settings::{Deployment, Place, Settings};
+
+/// The default shutdown delay in Kubernetes and in a cluster. A load balancer needs up to this time to stop sending requests.
+const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
+
+/// The environment variable that Kubernetes sets in each container.
+const KUBERNETES: &str = "KUBERNETES_SERVICE_HOST";
 
 impl App {
     /// Returns the addresses of the HTTP server. Empty if there are no routes and no configured address.
@@ -37,7 +45,7 @@ impl AppBuilder {
     /// Adds a tower layer, such as CORS or compression, around the routes of all modules and the server's own errors.
     ///
     /// Each call wraps the earlier ones, so add CORS last. `/healthz`, `/readyz`, `/metrics` and the admin API pass
-    /// no layer. [`HttpServerBuilder::layer`](umbel_http::HttpServerBuilder::layer) has the details.
+    /// no layer. [`HttpServerBuilder::layer`] has the details.
     ///
     /// The layer also gets requests while the application starts and stops. So a login that calls actors
     /// belongs in [`routes_with`](Self::routes_with).
@@ -58,7 +66,7 @@ impl AppBuilder {
         <L::Service as Service<Request>>::Error: Into<Infallible> + 'static,
         <L::Service as Service<Request>>::Future: Send + 'static,
     {
-        self.with_runtime(|it| change_server(it, move |server, _| Ok(server.layer(layer.clone()))))
+        self.change_server(move |server, _| Ok(server.layer(layer.clone())))
     }
 
     /// Adds the [`layer`](Self::layer) that `make` builds from the application and the program's own settings.
@@ -95,40 +103,70 @@ impl AppBuilder {
         <L::Service as Service<Request>>::Future: Send + 'static,
     {
         // The section of the settings needs a module of its name.
-        self.register(|_| Ok(())).with_runtime(|runtime| {
-            change_server(runtime, move |server, context| {
-                Ok(server.layer(make(App::of(context)?, crate::routes::settings(context)?)?))
-            })
+        self.register(|_| Ok(())).change_server(move |server, context| {
+            Ok(server.layer(make(App::of(context)?, crate::routes::settings(context)?)?))
         })
+    }
+
+    /// Transforms the router of each module before it is mounted, for example to add a layer that reads axum's `MatchedPath`.
+    ///
+    /// Each call wraps the earlier ones, as with axum's `Router::layer`. So the last layer sees a request first.
+    /// A layer sees the request's whole path. For the module's route `/`, that is the prefix without a last slash.
+    ///
+    /// These layers do not see the errors of the server itself, such as the 504 of a deadline. For CORS, use [`layer`](Self::layer).
+    pub fn routes_through(
+        mut self,
+        layer: impl Fn(axum::Router) -> axum::Router + Send + Sync + 'static,
+    ) -> Self {
+        self.runtime.http.layers.push(Arc::new(layer));
+        self
+    }
+
+    /// Serves these metrics at `/metrics` of the server for the routes. Without this call, that server has no such path.
+    pub fn metrics(mut self, metrics: Metrics) -> Self {
+        self.runtime.http.metrics = Some(metrics);
+        self
+    }
+
+    /// Changes the server for the routes before it starts. `change` gets a context with the application's name.
+    fn change_server(
+        mut self,
+        change: impl Fn(HttpServerBuilder, &ModuleContext) -> Result<HttpServerBuilder, Failure>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        self.runtime.http.changes.push(Arc::new(change));
+        self
     }
 }
 
-/// Gives the runtime the server of the application.
-pub(crate) fn with_server(runtime: RuntimeBuilder, app: &App) -> RuntimeBuilder {
+/// Adds the addresses, the readiness and the traces of the application to the parts that the program has given.
+pub(crate) fn complete(mut http: HttpParts, app: &App) -> HttpParts {
     let settings = &app.0.settings;
-    let mut runtime = match settings.http() {
-        Some(config) => runtime.http(config),
-        None => runtime.http_if_routes(settings.default_http()),
-    };
-    if settings.place != Place::Process {
-        // The default depends on the environment.
-        runtime = runtime.http_shutdown_delay(Duration::ZERO);
-    } else if settings.deployment == Deployment::Cluster {
-        runtime = runtime.http_shutdown_delay(SHUTDOWN_DELAY);
+    http.config = settings.http();
+    if http.config.is_none() {
+        http.default_addresses = settings.default_http();
+    }
+    if settings.place == Place::Process
+        && (settings.deployment == Deployment::Cluster || std::env::var_os(KUBERNETES).is_some())
+    {
+        http.shutdown_delay = SHUTDOWN_DELAY;
     }
     #[cfg(feature = "ownership")]
     {
         let node = app.node().clone();
         let check =
             move || umbel_cluster::hosting::__private::check_node(&node).map_err(str::to_owned);
-        runtime = runtime.ready_when("node", check);
+        http.conditions.push(("node", Arc::new(check)));
     }
     #[cfg(feature = "telemetry")]
     if crate::log::has_collector(settings) || matches!(settings.place, Place::Isolated(_)) {
-        runtime =
-            runtime.routes_through(|it| it.layer(umbel_telemetry::HttpTraces::unless_traced()));
+        // As the innermost layer, it leaves requests alone that the program traces itself.
+        let traces = |it: axum::Router| it.layer(umbel_telemetry::HttpTraces::unless_traced());
+        http.layers.insert(0, Arc::new(traces));
     }
-    runtime
+    http
 }
 
 impl Settings {

@@ -80,10 +80,30 @@ pub use register::Register;
 #[cfg(feature = "durable")]
 pub use stored::{Delivery, Publish, StoredEvent};
 
-/// Items for Umbel's other crates.
-#[cfg(feature = "ownership")]
+/// Items for Umbel's simulator and its own tests.
 #[doc(hidden)]
 pub mod __private {
+    use futures_util::future::BoxFuture;
+
+    use crate::modules::Runtime;
+    #[cfg(feature = "ownership")]
+    pub use crate::modules::cluster::ClusterEvents;
+    pub use crate::modules::error::{BuildError, StartRuntimeError};
+    pub use crate::modules::events::{EventBus, Occurrence};
+    pub use crate::modules::module::Factory;
+    pub use crate::modules::part::Part;
+    pub use crate::modules::plan::Plan;
+    pub use crate::modules::runtime::Parts;
+    #[cfg(feature = "ownership")]
     pub use crate::node::{migrate_if_possible, simulate};
+    #[cfg(feature = "ownership")]
     pub use crate::settings::SimulatedDatabase;
+
+    /// Starts modules as an `App` does, but on the system or the node of a test.
+    pub fn start_runtime(
+        plan: Plan,
+        parts: Parts,
+    ) -> BoxFuture<'static, Result<Runtime, StartRuntimeError>> {
+        Runtime::start(plan, parts)
+    }
 }

@@ -13,7 +13,7 @@ use umbel_connectors::mcp::{Mcp, McpServer, Pins};
 
 use crate::agents::Tools;
 use crate::app::App;
-use crate::modules::__private::{Part, Rank};
+use crate::modules::part::{Part, Rank};
 use crate::modules::{Failure, ModuleContext, Registration};
 
 /// Time for which a start waits for the servers. A silent one must not keep the application down.

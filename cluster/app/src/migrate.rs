@@ -1,13 +1,13 @@
 //! The migrations of an application, without its start.
 
 use futures_util::future::BoxFuture;
-use umbel_database::__private::{Program, migrate_module};
-use umbel_database::{Database, Migration};
+use umbel_database::__private::migrate_module;
+use umbel_database::Database;
 
 use crate::builder::AppBuilder;
 use crate::error::AppError;
-use crate::modules::__private::{migrations, program};
-use crate::modules::Runtime;
+use crate::modules::module::Factory;
+use crate::modules::plan::Plan;
 use crate::settings::Settings;
 
 impl AppBuilder {
@@ -45,42 +45,31 @@ impl AppBuilder {
     /// Returns the work in a box, so that it is compiled here and not in each program that awaits it.
     fn migrating(self) -> BoxFuture<'static, Result<(), AppError>> {
         Box::pin(async move {
-            let (settings, modules) = self.into_migrations()?;
+            let (settings, plan) = self.into_plan()?;
             let Some(config) = settings.database() else {
                 return Err(AppError::start("this cluster has no database: set DATABASE_URL"));
             };
             let database = Database::open_with(config.options()).await.map_err(AppError::start)?;
-            let migrated = run(&database, modules).await;
+            let migrated = run(&database, plan).await;
             let closed = database.close().await.map_err(AppError::start);
             migrated.and(closed)
         })
     }
 
-    /// Returns the settings, and the modules with migrations.
-    fn into_migrations(mut self) -> Result<(Settings, Modules), AppError> {
+    /// Returns the settings, and all modules that are not declared to run elsewhere.
+    fn into_plan(mut self) -> Result<(Settings, Plan), AppError> {
         let settings = self.take_settings()?;
-        let own = self.own;
+        let (own, mut modules) = (self.own, self.runtime.modules);
         let mut config = settings.config.clone();
         config.run = None;
-        let mut runtime = Runtime::builder(own.name.clone()).config(config);
         if !own.is_empty() {
-            runtime = runtime.module(move || own.clone());
+            modules.insert(0, Factory::new(move || own.clone()));
         }
-        let runtime = self.runtime.into_iter().fold(runtime, |it, change| change(it));
-        let plan = runtime.build().map_err(AppError::start)?;
-        Ok((settings, Modules { to_run: migrations(&plan), program: program(&plan).clone() }))
+        Ok((settings, Plan::new(&modules, config, false).map_err(AppError::start)?))
     }
 }
 
-/// The modules that may have migrations.
-struct Modules {
-    /// The modules to migrate here, in the order of their start.
-    to_run: Vec<(String, Vec<Migration>)>,
-    /// All of them, also those that run elsewhere.
-    program: Program,
-}
-
-async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
+async fn run(database: &Database, plan: Plan) -> Result<(), AppError> {
     // A migration may add an index to a table of the store.
     #[cfg(feature = "durable")]
     umbel_durable::sql::SqlStore::new(database.clone()).await.map_err(AppError::start)?;
@@ -92,9 +81,12 @@ async fn run(database: &Database, modules: Modules) -> Result<(), AppError> {
     if database.kind() == umbel_database::DatabaseKind::Postgres {
         crate::members::Members::migrate(database).await?;
     }
-    let Modules { to_run, program } = modules;
-    for (module, migrations) in to_run {
-        migrate_module(database, &module, &migrations, &program).await.map_err(AppError::start)?;
+    for (name, module) in &plan.modules {
+        let migrations = module.migrations();
+        if !migrations.is_empty() {
+            let migrated = migrate_module(database, name, migrations, &plan.with_migrations).await;
+            migrated.map_err(AppError::start)?;
+        }
     }
     Ok(())
 }

@@ -1,13 +1,13 @@
 //! Modules as supervised actors: parts of a program that start in dependency order, and that can be
-//! loaded, reloaded and unloaded while the others run.
+//! loaded, reloaded and unloaded while the others run. An [`App`](crate::App) starts them.
 //!
 //! ```
 //! use std::time::Duration;
 //!
 //! use serde::{Deserialize, Serialize};
-//! use umbel::modules::{Dependents, Failure, Module, ModuleContext, Registration, Runtime};
+//! use umbel::modules::{Dependents, Failure, Module, ModuleContext, Registration};
 //! use umbel::services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
-//! use umbel::tokio;
+//! use umbel::{App, tokio};
 //!
 //! /// Asks for the price of an item, in cents.
 //! #[derive(Clone, Serialize, Deserialize)]
@@ -66,16 +66,20 @@
 //!     }
 //! }
 //!
-//! #[tokio::main(flavor = "current_thread")]
+//! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let runtime = Runtime::builder("shop").module(|| Ordering).module(|| Catalog).start().await?;
+//!     let shop = App::builder("shop").module(|| Ordering).module(|| Catalog);
+//! #   let folder = tempfile::tempdir()?;
+//! #   let shop = shop.isolated(folder.path());
+//!     let app = shop.start().await?;
+//!     let runtime = app.runtime();
 //!     runtime.reload("catalog").await?; // no call fails during the reload
 //!     let error = runtime.unload("catalog", Dependents::Refuse).await.unwrap_err();
 //!     assert_eq!(
 //!         error.to_string(),
 //!         "module 'catalog' is required by 'ordering': unload them first, or cascade",
 //!     );
-//!     runtime.shutdown(Duration::from_secs(5)).await; // stops ordering, then catalog
+//!     app.shutdown(Duration::from_secs(30)).await; // stops ordering, then catalog
 //!     Ok(())
 //! }
 //! ```
@@ -84,18 +88,13 @@
 //! | start here | for |
 //! |---|---|
 //! | [`Module`], [`Registration`], [`ModuleContext`] | writing a module: its hooks, what it registers, and its access to the runtime |
-//! | [`RuntimeBuilder`], [`Plan`], [`RuntimeConfig`], [`RuntimeOptions`] | configuring and starting a runtime |
+//! | [`RuntimeConfig`], [`RuntimeOptions`] | the settings and the limits of modules |
 //! | [`Secret`] | configuration values that must not appear in logs or errors |
 //! | [`Runtime`], [`Dependents`] | loading, reloading, upgrading and unloading modules at run time |
 //! | [`ModuleView`], [`ModuleHealth`], [`ModuleChange`] | observing modules |
 //! | [`Event`], [`Events`], [`EventStream`], [`EventOptions`] | publishing events and subscribing to them |
-//! | [`Directory`](umbel_services::Directory), [`EventBus`] | how services are found and events are distributed: within one system, or between the nodes of a cluster with `umbel-cluster-modules` |
 //!
-//! # Features
-//! No feature is enabled by default. `http` adds [`routes`](Module#method.routes) of modules on a
-//! shared server, and an admin API. `database` adds a database for the runtime and
-//! [`migrations`](Module#method.migrations) for modules. Services come from
-//! `umbel::services`, which is the crate `umbel-services`.
+//! With the feature `database`, a module can have [`migrations`](Module#method.migrations).
 //!
 //! # Guarantees
 //! A module starts after all the modules that it requires, and stops before them. If it fails more
@@ -124,64 +123,44 @@
 //! the database, and use an event only to announce it.
 //!
 //! The runtime makes no OpenAPI description of the routes; a module can serve one as a route. There
-//! is no project template either: begin with a copy of the example `shop`. Routes need a
-//! dependency on axum 0.8, and `umbel-database` exports the sqlx that it uses.
+//! is no project template either: begin with a copy of the example `shop`.
 
 mod activity;
-mod builder;
 #[cfg(feature = "ownership")]
-pub mod cluster;
-mod config;
-mod context;
-mod error;
-mod events;
+pub(crate) mod cluster;
+pub(crate) mod config;
+pub(crate) mod context;
+pub(crate) mod error;
+pub(crate) mod events;
 mod losses;
-mod module;
+pub(crate) mod module;
 mod offers;
 mod options;
 mod order;
-mod part;
+pub(crate) mod part;
 mod phase;
-mod registration;
+pub(crate) mod plan;
+pub(crate) mod registration;
 mod resources;
-mod runtime;
+pub(crate) mod runtime;
 mod settings;
 mod view;
 
-#[doc(hidden)]
-pub mod __private {
-    pub use crate::modules::builder::change_server;
-    pub use crate::modules::builder::register_only;
-    #[cfg(feature = "database")]
-    pub use crate::modules::builder::{migrations, program};
-    pub use crate::modules::config::{AppSection, ClusterSection, Mode, ObserveSection};
-    pub use crate::modules::context::exact_config;
-    pub use crate::modules::options::SHUTDOWN_DELAY;
-    pub use crate::modules::part::{Part, Rank};
-    pub use crate::modules::registration::{healthy_within, tolerated_child};
-}
-
-pub use builder::{Plan, RuntimeBuilder};
 #[cfg(feature = "database")]
 pub use config::DatabaseConfig;
-pub use config::{ADMIN_ADDRESS, AdminConfig, HttpConfig};
-pub use config::{ENVIRONMENT_PREFIX, RuntimeConfig};
+pub use config::{ADMIN_ADDRESS, AdminConfig, ENVIRONMENT_PREFIX, HttpConfig, RuntimeConfig};
 #[cfg(feature = "database")]
 pub use context::NoDatabase;
 pub use context::{ModuleContext, SectionError};
-pub use error::{BuildError, LoadError, ReplaceError, StartRuntimeError, UnloadError};
-pub use events::{
-    Event, EventBus, EventError, EventOptions, EventSource, EventStream, Events, LocalEvents,
-    Occurrence, PUBLISH_WITHIN, WhenFull,
-};
+pub use error::{LoadError, ReplaceError, UnloadError};
+pub use events::{Event, EventError, EventOptions, EventStream, Events, PUBLISH_WITHIN, WhenFull};
 pub use module::{Module, Needs};
 pub use offers::OfferError;
 pub use options::{Dependents, RuntimeOptions};
-pub use order::OrderError;
 pub use registration::Registration;
 pub use runtime::Runtime;
 pub use umbel_config::secret::Secret;
-pub use umbel_services::{ConfigError, ConfigFormat, Failure, Payload};
+pub use umbel_services::{ConfigError, ConfigFormat, Failure};
 pub use view::{
     Change, Ended, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState, ModuleView,
 };

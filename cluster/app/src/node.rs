@@ -65,12 +65,6 @@ impl AppBuilder {
         self.node.changes.push(Box::new(change));
         self
     }
-
-    /// Places the application on a simulated machine. All machines share `folder`, with a file of SQLite.
-    #[doc(hidden)]
-    pub fn simulated(self, node: NodeBuilder, folder: &Path) -> Self {
-        simulate(self, node, folder, SimulatedDatabase::Sqlite)
-    }
 }
 
 /// Places an application on a simulated machine. All machines share `folder` and the database.

@@ -14,8 +14,8 @@ use umbel_ownership::{Entities, EntityOptions, Ownable, Ownership, OwnershipErro
 use umbel_services::Failure;
 
 use crate::app::App;
-use crate::modules::__private::Part;
 use crate::modules::Registration;
+use crate::modules::part::Part;
 
 impl App {
     /// Returns the entities of a name, on whichever nodes run their module.

@@ -27,8 +27,8 @@ use self::handle::Handle;
 pub(crate) use self::handle::allow_waits;
 use crate::app::App;
 use crate::catalog::{self, Comparison, Entry};
-use crate::modules::__private::Part;
 use crate::modules::Registration;
+use crate::modules::part::Part;
 
 /// The pause after a reader could not be prepared.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -11,7 +11,8 @@ use umbel_actors::{Address, RemoteMessage};
 use umbel_cluster::{Instance, Node, Offer, RegisterError};
 
 use crate::app::App;
-use crate::modules::__private::{Part, healthy_within, tolerated_child};
+use crate::modules::part::Part;
+use crate::modules::registration::tolerated_child;
 use crate::modules::{Failure, Registration};
 
 /// The entry of one instance's actor.
@@ -46,7 +47,7 @@ pub(crate) fn register<A: Actor<Message: RemoteMessage>>(
         offer,
         address,
         healthy_within: (module.generation() > 1)
-            .then(|| healthy_within(module).saturating_add(checks_take)),
+            .then(|| module.context().options().healthy.saturating_add(checks_take)),
         is_registered: false.into(),
     };
     // Bad input can make an actor panic, and retries would take it to each replica until all had exited.

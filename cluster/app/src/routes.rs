@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use crate::app::App;
 use crate::builder::AppBuilder;
-use crate::modules::__private::exact_config;
+use crate::modules::context::exact_config;
 use crate::modules::{Failure, ModuleContext, SectionError};
 
 impl AppBuilder {

@@ -11,7 +11,7 @@ use umbel_isolation::sandboxes::__private::{adopt_options, ended};
 use umbel_isolation::sandboxes::{Sandboxes, SandboxesOptions};
 
 use crate::app::App;
-use crate::modules::__private::{Part, Rank};
+use crate::modules::part::{Part, Rank};
 use crate::modules::{Failure, ModuleContext, Registration};
 
 impl App {

@@ -4,7 +4,7 @@ use std::env::{self, VarError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::modules::__private::{AppSection, ClusterSection, Mode};
+use crate::modules::config::{AppSection, ClusterSection, Mode};
 use crate::modules::{ConfigFormat, ENVIRONMENT_PREFIX, RuntimeConfig};
 
 use crate::error::AppError;

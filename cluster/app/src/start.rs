@@ -9,12 +9,15 @@ use umbel_actors::__private::Erased;
 use umbel_actors::__private::task;
 
 use crate::app::{App, Inner};
-use crate::builder::{AppBuilder, RuntimeChange};
+use crate::builder::{AppBuilder, ForRuntime};
 use crate::closing::Closing;
 use crate::end;
 use crate::error::AppError;
 use crate::log;
-use crate::modules::{Plan, Runtime, RuntimeBuilder, RuntimeOptions};
+use crate::modules::module::Factory;
+use crate::modules::plan::Plan;
+use crate::modules::runtime::{HttpParts, Parts};
+use crate::modules::{Runtime, RuntimeOptions};
 use crate::own_module::OwnModule;
 use crate::process::{Process, Running};
 use crate::progress::Progress;
@@ -86,7 +89,8 @@ async fn start(
     let progress = Progress::publish(&process.system);
     let parts = Box::pin(async {
         let app = assemble(&settings, &process, closing, &progress).await?;
-        start_modules(&app, plan(&app, builder.own, builder.runtime)?, &progress).await?;
+        let (plan, parts) = plan(&app, builder.own, builder.runtime)?;
+        start_modules(&app, plan, parts, &progress).await?;
         #[cfg(feature = "durable")]
         {
             crate::projections::allow_waits(&app);
@@ -205,16 +209,17 @@ impl Drop for StatesGuard {
     }
 }
 
-/// Returns the modules in the order of their start.
+/// Returns the modules in the order of their start, and the parts on which they run.
 pub(crate) fn plan(
     app: &App,
     mut own: OwnModule,
-    changes: Vec<RuntimeChange>,
-) -> Result<Plan, AppError> {
+    given: ForRuntime,
+) -> Result<(Plan, Parts), AppError> {
+    let ForRuntime { mut modules, options, http } = given;
+    let parts = parts_of(app, options, http);
     let mut config = app.0.settings.config.clone();
-    let mut runtime = runtime_of(app);
     #[cfg(feature = "database")]
-    let has_database = !app.0.data.is_absent;
+    let has_database = parts.database.is_some();
     #[cfg(not(feature = "database"))]
     let has_database = false;
     if !own.is_empty() {
@@ -222,10 +227,9 @@ pub(crate) fn plan(
             run.insert(own.name.clone());
         }
         own.needs.database = has_database;
-        runtime = runtime.module(move || own.clone());
+        modules.insert(0, Factory::new(move || own.clone()));
     }
-    let runtime = changes.into_iter().fold(runtime.config(config), |it, change| change(it));
-    let plan = runtime.build().map_err(AppError::start)?;
+    let plan = Plan::new(&modules, config, parts.directory.is_some()).map_err(AppError::start)?;
     if let Some(module) = plan.needs_database().filter(|_| !has_database) {
         return Err(AppError::Start(format!(
             "module '{module}' needs a database, and this cluster has none: set DATABASE_URL"
@@ -233,10 +237,15 @@ pub(crate) fn plan(
     }
     #[cfg(feature = "durable")]
     crate::catalog::Catalog::begin(app, &plan);
-    Ok(plan)
+    Ok((plan, parts))
 }
 
-async fn start_modules(app: &App, plan: Plan, progress: &Progress) -> Result<(), AppError> {
+async fn start_modules(
+    app: &App,
+    plan: Plan,
+    parts: Parts,
+    progress: &Progress,
+) -> Result<(), AppError> {
     let order: Vec<_> = plan.order().map(str::to_owned).collect();
     let published = app.0.runtime.clone();
     let pending = move || {
@@ -251,31 +260,34 @@ async fn start_modules(app: &App, plan: Plan, progress: &Progress) -> Result<(),
             .find(|name| !runs(name))
             .map_or("the modules".to_owned(), |name| format!("module '{name}'"))
     };
-    progress.waiting_for(pending, plan.start()).await.map(drop).map_err(AppError::start)
+    progress
+        .waiting_for(pending, Runtime::start(plan, parts))
+        .await
+        .map(drop)
+        .map_err(AppError::start)
 }
 
-/// Returns a runtime on the application's parts, without modules.
-fn runtime_of(app: &App) -> RuntimeBuilder {
-    let settings = &app.0.settings;
-    let usual = RuntimeOptions::default();
-    let options = RuntimeOptions {
+/// Returns the parts that the application lends to its runtime.
+fn parts_of(app: &App, options: Option<RuntimeOptions>, http: HttpParts) -> Parts {
+    let (settings, usual) = (&app.0.settings, RuntimeOptions::default());
+    let mut parts = Parts::new(app.name(), app.system());
+    parts.app = Some(Arc::downgrade(&app.0));
+    parts.options = options.unwrap_or(RuntimeOptions {
         startup: settings.start_within(),
         drain: usual.drain.max(settings.shutdown_within()),
         shutdown: usual.shutdown.max(settings.shutdown_within()),
         ..usual
-    };
-    let mut runtime = Runtime::builder(app.name()).system(app.system()).options(options);
-    // The application holds the runtime, so the runtime's handle is weak.
-    runtime = runtime.extension(Arc::new(Arc::downgrade(&app.0))).publish_to(app.0.runtime.clone());
+    });
     #[cfg(feature = "database")]
     if !app.0.data.is_absent {
-        runtime = runtime.database(app.database().clone());
+        parts.database = Some(app.database().clone());
     }
     #[cfg(feature = "ownership")]
     if !app.is_alone() {
-        runtime = crate::modules::cluster::OnNode::node(runtime, app.node());
+        parts.connect(app.node());
     }
-    crate::http::with_server(runtime, app)
+    parts.http = crate::http::complete(http, app);
+    parts
 }
 
 /// Prints that the application is ready, whatever the level of the log.

@@ -1,5 +1,6 @@
 //! Test modules that log the calls of their hooks.
 
+mod bare;
 pub mod fragile;
 
 use std::sync::Arc;
@@ -9,6 +10,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use umbel_app::modules::{Event, Failure, Module, ModuleContext, Registration, RuntimeOptions};
 use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
+
+pub use self::bare::BareRuntime;
 
 /// A log of what has happened, in order.
 #[derive(Clone, Default)]

@@ -15,7 +15,7 @@ use umbel_agents::{AgentError, Agents};
 
 use super::Modules;
 use crate::app::App;
-use crate::modules::__private::Part;
+use crate::modules::part::Part;
 use crate::modules::{Failure, Registration};
 
 type Make = Arc<dyn Fn(&Agents) -> Router + Send + Sync>;

@@ -15,8 +15,7 @@ use super::{Catalog, refusal};
 use crate::builder::AppBuilder;
 use crate::closing::Closing;
 use crate::error::AppError;
-use crate::modules::__private::register_only;
-use crate::modules::{DatabaseConfig, Failure};
+use crate::modules::{DatabaseConfig, Failure, Runtime};
 use crate::progress::Progress;
 use crate::settings::{Deployment, Place, Settings};
 use crate::start::{assemble, plan};
@@ -76,7 +75,8 @@ impl AppBuilder {
         let progress = Progress::publish(&process.system);
         let registered = async {
             let app = assemble(&settings, &process, &closing, &progress).await?;
-            register_only(plan(&app, self.own, self.runtime)?).await.map_err(AppError::start)?;
+            let (plan, parts) = plan(&app, self.own, self.runtime)?;
+            Runtime::register_only(plan, parts).await.map_err(AppError::start)?;
             let catalog = app.state::<Catalog>();
             Ok(catalog.program(&app, catalog.order()))
         };

@@ -18,7 +18,8 @@ use umbel_config::optional_duration;
 use umbel_config::{Source, Tree, environment, translate_sage};
 use umbel_services::{ConfigError, ConfigFormat, ConfigReader, ServicesConfig};
 
-pub use self::app::{AppSection, ClusterSection, Mode, ObserveSection};
+use self::app::ObserveSection;
+pub(crate) use self::app::{AppSection, ClusterSection, Mode};
 pub(crate) use self::sections::spelling;
 
 /// The prefix of environment variables that override the configuration file.
@@ -65,11 +66,10 @@ pub struct RuntimeConfig {
     /// The settings of services and of their callers.
     #[serde(default)]
     pub services: ServicesConfig,
-    /// The modules' database. Without this setting, modules that need a database get the SQLite
-    /// file `<runtime>.db` in the working directory.
+    /// The application's database. Default: the SQLite file `NAME.db` in the working directory.
     #[cfg(feature = "database")]
     pub database: Option<DatabaseConfig>,
-    /// The HTTP server for the modules' routes. Default: no server.
+    /// The HTTP server for the modules' routes. Default: one on loopback, as soon as a module has routes.
     pub http: Option<HttpConfig>,
     #[doc(hidden)]
     pub app: Option<AppSection>,
@@ -79,8 +79,7 @@ pub struct RuntimeConfig {
     pub observe: Option<ObserveSection>,
     /// The files that a reload looks for, if none was read.
     #[serde(skip)]
-    #[doc(hidden)]
-    pub absent_files: Vec<PathBuf>,
+    pub(crate) absent_files: Vec<PathBuf>,
     /// Variables that count as set unless the environment has them.
     #[serde(skip)]
     implied: Vec<(String, String)>,
@@ -157,8 +156,8 @@ pub struct DatabaseConfig {
     pub close_within: Option<Duration>,
 }
 
-/// The settings of a runtime's HTTP server. Unset values are taken from the program's options,
-/// which default to those of [`HttpOptions`](umbel_http::HttpOptions).
+/// The settings of a runtime's HTTP server. Unset values have the default of
+/// [`HttpOptions`](umbel_http::HttpOptions).
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 #[non_exhaustive]
@@ -195,8 +194,8 @@ pub struct HttpConfig {
     #[serde(default, deserialize_with = "optional_duration")]
     pub drain: Option<Duration>,
     /// Time for which the server keeps serving after SIGTERM, while `/readyz` answers 503. May be
-    /// `0s`. See
-    /// [`RuntimeBuilder::http_shutdown_delay`](crate::modules::RuntimeBuilder::http_shutdown_delay).
+    /// `0s`. It takes at most half of `app.shutdown_within`. Default: 5 s in a production cluster and in Kubernetes
+    /// (if `KUBERNETES_SERVICE_HOST` is set), otherwise no delay.
     #[serde(default, deserialize_with = "umbel_config::optional_duration_or_zero")]
     pub shutdown_delay: Option<Duration>,
 }
@@ -301,8 +300,9 @@ impl HttpConfig {
         }
     }
 
-    /// Returns the server's options: `options` with the values that are set here.
-    pub(crate) fn options(&self, mut options: umbel_http::HttpOptions) -> umbel_http::HttpOptions {
+    /// Returns the server's options, with defaults for unset values.
+    pub(crate) fn options(&self) -> umbel_http::HttpOptions {
+        let mut options = umbel_http::HttpOptions::default();
         set(&mut options.connections, self.connections.map(NonZeroUsize::get));
         set(&mut options.deadline, self.deadline);
         set(&mut options.head_wait, self.head_wait);
@@ -342,8 +342,7 @@ impl RuntimeConfig {
 
     /// Reads the file, if there is one, and the environment. The `implied` variables rank between the two,
     /// and the `forced` ones above all.
-    #[doc(hidden)]
-    pub fn read_with(
+    pub(crate) fn read_with(
         file: Option<&Path>,
         implied: Vec<(String, String)>,
         forced: Vec<(String, String)>,

@@ -28,17 +28,12 @@ pub struct ModuleContext {
     resources: Arc<Erased<Resources>>,
     module: Arc<str>,
     requires: Arc<[String]>,
-    #[cfg_attr(
-        not(feature = "database"),
-        expect(dead_code, reason = "only used with the feature `database`")
-    )]
-    needs_database: bool,
     generation: u64,
     /// The configuration at the time the instance was created.
     settings: Arc<RuntimeConfig>,
     phases: Phases,
     is_optional: bool,
-    /// The values that other crates keep for this instance, one of each type.
+    /// The values that the parts keep for this instance, one of each type.
     locals: Arc<Mutex<Vec<Arc<dyn Any + Send + Sync>>>>,
 }
 
@@ -67,13 +62,11 @@ impl SectionError {
     }
 }
 
-/// The error of a module that uses the database without declaring that it needs one. In another
-/// process, the runtime might have none.
+/// The error of a module that uses the database in a cluster that has none.
 #[cfg(feature = "database")]
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
 #[error(
-    "module '{module}' cannot use the database because it does not declare that it needs one: see \
-     `Module::needs`"
+    "module '{module}' cannot use the database, because this cluster has none: set DATABASE_URL"
 )]
 pub struct NoDatabase {
     /// The module.
@@ -85,7 +78,6 @@ impl ModuleContext {
         resources: Arc<Resources>,
         module: &str,
         requires: Vec<String>,
-        needs_database: bool,
         generation: u64,
     ) -> Self {
         let (module, requires) = (module.into(), requires.into());
@@ -94,7 +86,6 @@ impl ModuleContext {
             resources: Arc::new(resources),
             module,
             requires,
-            needs_database,
             generation,
             settings,
             phases,
@@ -202,18 +193,14 @@ impl ModuleContext {
         self.resources.offers.get(module, key)
     }
 
-    /// Returns the runtime's database.
+    /// Returns the application's database.
     ///
     /// # Errors
-    /// Returns [`NoDatabase`] if the module does not declare that it [needs](crate::modules::Needs) one. In an `App` with a
-    /// database, each module has it.
+    /// Returns [`NoDatabase`] in a cluster with voters and without a configured database. To have the start fail there,
+    /// declare that the module [needs](crate::modules::Needs) one.
     #[cfg(feature = "database")]
     pub fn database(&self) -> Result<&umbel_database::Database, NoDatabase> {
-        let database = self
-            .resources
-            .database
-            .get()
-            .filter(|_| self.needs_database || self.resources.extension.is_some());
+        let database = self.resources.database.as_ref();
         database.ok_or_else(|| NoDatabase { module: self.module.to_string() })
     }
 
@@ -224,17 +211,9 @@ impl ModuleContext {
         format!("module/{}#{}/{name}", self.module, self.generation)
     }
 
-    /// Returns the application that the runtime belongs to.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn extension<T: Send + Sync + 'static>(&self) -> Option<Arc<T>> {
-        self.resources.extension.clone()?.downcast().ok()
-    }
-
     /// Returns this instance's value of a type.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn local<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+    #[cfg(any(feature = "agents", feature = "durable"))]
+    pub(crate) fn local<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
         let mut locals = self.locals.lock();
         let known = locals.iter().find_map(|local| local.clone().downcast().ok());
         known.unwrap_or_else(|| {
@@ -277,7 +256,9 @@ impl ModuleContext {
 ///
 /// # Errors
 /// Returns a [`SectionError`], which also says where the settings are written.
-pub fn exact_config<T: DeserializeOwned>(context: &ModuleContext) -> Result<T, SectionError> {
+pub(crate) fn exact_config<T: DeserializeOwned>(
+    context: &ModuleContext,
+) -> Result<T, SectionError> {
     let module = context.name();
     let read = match context.settings.written(module) {
         Some(written) => read_exactly(written).map_err(|problem| problem.to_string()),

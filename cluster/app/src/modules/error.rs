@@ -1,4 +1,4 @@
-//! Errors of building a runtime, and of starting, stopping and replacing modules.
+//! Errors of planning a start, and of starting, stopping and replacing modules.
 
 use thiserror::Error;
 use umbel_actors::supervision::{ChildError, StartError};
@@ -7,7 +7,7 @@ use umbel_services::Failure;
 
 use crate::modules::order::OrderError;
 
-/// The error of [`RuntimeBuilder::build`](crate::modules::RuntimeBuilder::build). No module was started.
+/// The error of modules that do not fit together, or do not fit the configuration. No module was started.
 #[derive(DebugAsDisplay, Error)]
 #[non_exhaustive]
 pub enum BuildError {
@@ -18,7 +18,7 @@ pub enum BuildError {
     #[error("failed to create a module: {0}")]
     Make(Failure),
     /// A module needs a database, and this program was built without the feature `database`.
-    #[error("module '{module}' needs a database: enable the feature `database` of umbel-modules")]
+    #[error("module '{module}' needs a database: enable the feature `database` of umbel")]
     NoDatabase {
         /// The module.
         module: String,
@@ -248,19 +248,12 @@ pub enum UnloadError {
 #[derive(DebugAsDisplay, Error)]
 #[non_exhaustive]
 pub enum StartRuntimeError {
-    /// The runtime could not be built.
-    #[error(transparent)]
-    Build(#[from] BuildError),
     /// A module could not be loaded.
     #[error(transparent)]
     Load(#[from] LoadError),
     /// The runtime's supervisor failed to start.
     #[error(transparent)]
     Supervisor(#[from] StartError),
-    /// The runtime's database could not be opened.
-    #[cfg(feature = "database")]
-    #[error("failed to open the runtime's database: {0}")]
-    Database(#[from] umbel_database::OpenError),
     /// An HTTP server could not be started.
     #[error(transparent)]
     Http(#[from] umbel_http::StartError),

@@ -21,7 +21,8 @@ use umbel_derive::DebugAsDisplay;
 use umbel_services::Payload;
 
 pub(crate) use self::inbox::{Attendance, Inbox, Running};
-pub use self::local::{LocalEvents, PUBLISH_WITHIN};
+pub(crate) use self::local::LocalEvents;
+pub use self::local::PUBLISH_WITHIN;
 pub use self::options::{EventOptions, WhenFull};
 pub(crate) use self::reader::Traced;
 pub(crate) use self::runtime_bus::{HandlerSubscription, RuntimeBus};
@@ -45,11 +46,7 @@ pub struct Occurrence(
     pub Payload,
 );
 
-/// Distributes events to subscribers. Implement it to connect other transports, such as the topics
-/// of a cluster.
-///
-/// [`LocalEvents`] distributes events within one system; `umbel-cluster-modules` distributes them
-/// between nodes.
+/// Distributes events to subscribers: `LocalEvents` within one system, and `ClusterEvents` between nodes.
 pub trait EventBus: Send + Sync + 'static {
     /// Publishes an event. Returns the number of local subscribers and other nodes that it was sent
     /// to.
@@ -81,7 +78,6 @@ pub trait EventBus: Send + Sync + 'static {
     }
 
     /// Returns whether the first poll of `publish` decides which local handlers get the event.
-    #[doc(hidden)]
     fn delivers_in_first_poll(&self) -> bool {
         false
     }
@@ -97,13 +93,11 @@ pub trait EventSource: Send {
     fn lost(&self) -> u64;
 
     /// Returns the trace in which the event was published that `next` has just returned.
-    #[doc(hidden)]
     fn take_trace(&mut self) -> Option<TraceContext> {
         None
     }
 
     /// Takes no new events of other processes. Those that have arrived stay in the queue.
-    #[doc(hidden)]
     fn stop_receiving(&mut self) {}
 }
 

@@ -42,7 +42,7 @@ pub trait Module: Send + Sync + 'static {
         false
     }
 
-    /// Returns what the module needs from its runtime, such as a database.
+    /// Returns what the module needs, such as a database. The start fails if the application lacks it.
     fn needs(&self) -> Needs {
         Needs::default()
     }
@@ -147,13 +147,14 @@ impl Needs {
 
 /// Creates a module's value each time the module is loaded.
 #[derive(Clone)]
-pub(crate) struct Factory(Arc<dyn Fn() -> SharedModule + Send + Sync>);
+pub struct Factory(Arc<dyn Fn() -> SharedModule + Send + Sync>);
 
 /// A module of any type.
 pub(crate) type SharedModule = Arc<dyn AnyModule>;
 
 impl Factory {
-    pub(crate) fn new<M: Module>(make: impl Fn() -> M + Send + Sync + 'static) -> Self {
+    /// Returns the factory that calls `make`.
+    pub fn new<M: Module>(make: impl Fn() -> M + Send + Sync + 'static) -> Self {
         Self(Arc::new(move || Arc::new(make())))
     }
 

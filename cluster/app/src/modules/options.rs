@@ -3,13 +3,10 @@ use std::time::Duration;
 use umbel_actors::Backoff;
 use umbel_actors::supervision::Intensity;
 
-/// The default shutdown delay in Kubernetes and in a cluster. A load balancer needs up to this time to stop sending requests.
-pub const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
-
 /// The least back-off of an optional module or a task that keeps failing.
 pub(crate) const RETRY_MIN: Duration = Duration::from_millis(100);
 
-/// Time limits and restart limits of a runtime's modules.
+/// Time limits and restart limits of modules, for [`AppBuilder::runtime_options`](crate::AppBuilder::runtime_options).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuntimeOptions {
     /// Maximum time for the start of a module: its children, one after the other, and its

@@ -1,4 +1,4 @@
-//! Things of other crates that a module can own, such as a kind of durable actors.
+//! Things that a module owns across its reloads, such as a kind of durable actors.
 
 use std::future::{pending, ready};
 

@@ -179,7 +179,7 @@ impl Registration {
         self
     }
 
-    /// Adds a part from another crate.
+    /// Adds a part that outlasts reloads. It is public for Umbel's own tests.
     #[doc(hidden)]
     pub fn part(&mut self, part: Arc<dyn Part>) -> &mut Self {
         if self.parts.iter().any(|other| other.name() == part.name()) {
@@ -279,8 +279,7 @@ impl Registration {
     }
 
     /// Records an invalid registration. The first one is reported when `on_register` has returned.
-    #[doc(hidden)]
-    pub fn refuse(&mut self, why: String) {
+    pub(crate) fn refuse(&mut self, why: String) {
         self.error.get_or_insert_with(|| Failure::new(why));
     }
 }
@@ -307,15 +306,10 @@ pub(crate) fn restarted_alone(
 }
 
 /// Adds a child that restarts without a limit, unless its module sets an [`intensity`](Registration::intensity).
-pub fn tolerated_child<H>(module: &mut Registration, child: ChildSpec<H>) {
+#[cfg(feature = "ownership")]
+pub(crate) fn tolerated_child<H>(module: &mut Registration, child: ChildSpec<H>) {
     module.tolerated.push(module.children.len());
     module.child(child);
-}
-
-/// Returns the time that a reload waits for a new instance to become healthy.
-#[must_use]
-pub fn healthy_within(module: &Registration) -> Duration {
-    module.context().options().healthy
 }
 
 impl fmt::Debug for Registration {

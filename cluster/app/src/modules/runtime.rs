@@ -43,10 +43,8 @@ use umbel_actors::__private::task::spawn;
 use umbel_actors::{Subscription, SupervisorRef, System};
 use umbel_services::ServiceManager;
 
-#[cfg(feature = "database")]
-pub(crate) use self::parts::DatabaseParts;
 pub(crate) use self::parts::HttpParts;
-pub(crate) use self::parts::Parts;
+pub use self::parts::Parts;
 use self::shared::Shared;
 use crate::modules::config::RuntimeConfig;
 use crate::modules::error::{LoadError, ReplaceError, UnloadError};
@@ -57,15 +55,14 @@ use crate::modules::view::{
     Ended, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState, ModuleView,
 };
 
-/// A set of running modules, each with a supervisor of its own, started in dependency order. Cheap to clone.
+/// The running modules of an application, which [`App::runtime`](crate::App::runtime) returns. Cheap to clone.
 ///
-/// The runtime's supervisor has one child for each module. When a module fails, it is restarted together with the
+/// Each module has a supervisor of its own, below that of the runtime. When a module fails, it is restarted together with the
 /// modules that require it.
 ///
 /// Changes of the modules (load, unload, reload, upgrade, shutdown) run one at a time. While a module that is
 /// unloaded finishes its work, other modules can be changed. A change that has begun is completed even if its
-/// caller stops waiting. Dropping the runtime leaves it running; call
-/// [`Runtime::shutdown`] to stop it.
+/// caller stops waiting.
 #[derive(Clone)]
 pub struct Runtime {
     shared: Arc<Erased<Arc<Shared>>>,
@@ -157,7 +154,7 @@ impl Runtime {
     #[cfg(feature = "database")]
     #[must_use]
     pub fn database(&self) -> Option<&umbel_database::Database> {
-        self.shared.resources.database.get()
+        self.shared.resources.database.as_ref()
     }
 
     /// Returns the addresses of the server for the modules' routes. Empty if there is no such server.
@@ -303,73 +300,32 @@ impl Runtime {
     ///
     /// Returns `true` if everything finished by itself.
     ///
-    /// A change of the modules that is in progress is cancelled. A system, database or node of the program
-    /// keeps running. The shutdown of that system, or the leave of that node, takes the same steps by itself.
+    /// A change of the modules that is in progress is cancelled. The application then ends too.
+    /// [`App::shutdown`](crate::App::shutdown) takes the same steps, waits for the whole end, and reports all losses.
     pub async fn shutdown(&self, within: Duration) -> bool {
         let shared = self.shared.clone();
         let deadline = shared.begin_shutdown_within(within);
         let work = spawn(Box::pin(async move {
             let work = shared.shut_down(deadline);
             let system = shared.resources.system.clone();
-            // `shut_down` stops the runtime's own system at its end, so do not wait for that here.
-            let system_stopped = async {
-                if shared.owns_system {
-                    std::future::pending().await
-                } else {
-                    system.stopped().await
-                }
-            };
             tokio::select! {
                 has_finished = work => has_finished,
-                () = system_stopped => false,
+                () = system.stopped() => false,
             }
         }));
         work.await.unwrap_or(false)
-    }
-
-    /// Waits for a [signal](umbel_actors::Signal::next) and then shuts down within `within`. A second signal cuts everything off at
-    /// once. Also returns if the runtime stops for another reason. Returns how it stopped.
-    ///
-    /// In Kubernetes, a pod still gets requests for some seconds after SIGTERM. A runtime with an HTTP server
-    /// therefore keeps serving for 5 s there, while `/readyz` answers 503, and then shuts down in the rest of
-    /// `within`. `RuntimeBuilder::http_shutdown_delay` sets the delay for other platforms. A manifest needs no
-    /// `preStop` hook, only a `terminationGracePeriodSeconds` (30 by default) that is longer than `within`.
-    ///
-    /// # Errors
-    /// Returns an error if the operating system does not allow a signal handler. Nothing is stopped then.
-    pub async fn shutdown_on_signal(&self, within: Duration) -> std::io::Result<Ended> {
-        let signal = tokio::select! {
-            signal = self.system().ending_signal() => signal?,
-            ended = self.ended() => return Ok(ended),
-        };
-        tracing::info!(target: "umbel::module", runtime = self.name(), %signal, ?within, "shutting down");
-        let in_order = async {
-            self.shutdown(self.system().announce_end(signal, within).await).await;
-            self.ended().await
-        };
-        tokio::select! {
-            biased;
-            _ = in_order => {}
-            _ = self.system().ending_signal() => drop(self.shutdown(Duration::ZERO).await),
-        }
-        Ok(self.until_modules_ended().await)
     }
 
     /// Waits until the runtime has stopped, and returns how.
     ///
     /// If it stops with its system or node, this method waits for their end too, so that `main` can return.
     pub async fn ended(&self) -> Ended {
-        let (how, system) = (self.until_modules_ended().await, self.system());
+        let (mut ended, system) = (self.shared.ended.subscribe(), self.system());
+        // The sender is in `self`, so the channel is open.
+        let how = ended.wait_for(Option::is_some).await.ok().and_then(|how| *how);
         if system.is_ending() && system.calling_actor().is_none() {
             system.final_report().await;
         }
-        how
-    }
-
-    async fn until_modules_ended(&self) -> Ended {
-        let mut ended = self.shared.ended.subscribe();
-        // The sender is in `self`, so the channel is open.
-        let how = ended.wait_for(Option::is_some).await.ok().and_then(|how| *how);
         how.unwrap_or(Ended::Failed)
     }
 }

@@ -7,7 +7,7 @@ use umbel_cluster::{Dns, Node, NodeBuilder, Observe};
 use umbel_ownership::{Ownership, OwnershipBuilder};
 
 use crate::error::AppError;
-use crate::modules::__private::ClusterSection;
+use crate::modules::config::ClusterSection;
 use crate::settings::{Deployment, Place, Settings, SimulatedDatabase};
 
 /// Pods that start together enter DNS one after the other, so it is asked often.

@@ -25,7 +25,8 @@ use umbel::http::axum::response::IntoResponse;
 use umbel::http::axum::routing::get;
 use umbel::http::{HttpOptions, HttpServer, LastEventId, Problem, Routes, sse, websocket};
 use umbel::live::{FeedError, Start};
-use umbel::modules::{Dependents, HttpConfig, Module, ModuleContext, Runtime, RuntimeOptions};
+use umbel::modules::{Dependents, HttpConfig, Module, ModuleContext, RuntimeOptions};
+use umbel_testkit::modules::BareRuntime;
 
 use crate::fixture;
 
@@ -356,7 +357,7 @@ async fn a_reload_and_a_shutdown_do_not_wait_for_readers_that_never_read() {
     let module = news.clone();
     let mut config = HttpConfig::new("127.0.0.1:0");
     config.stall = Some(HOUR);
-    let builder = Runtime::builder("paper").module(move || module.clone()).http(config);
+    let builder = BareRuntime::new("paper").module(move || module.clone()).http(config);
     let options = RuntimeOptions { drain: HOUR, ..RuntimeOptions::default() };
     let runtime = builder.options(options).start().await.unwrap();
     let address = runtime.http_addresses()[0];
@@ -417,7 +418,7 @@ impl Module for Weather {
 async fn a_reload_keeps_the_readers_of_other_modules() {
     let news = News::default();
     let module = news.clone();
-    let builder = Runtime::builder("paper").module(move || module.clone()).module(|| Weather);
+    let builder = BareRuntime::new("paper").module(move || module.clone()).module(|| Weather);
     let runtime = builder.http(HttpConfig::new("127.0.0.1:0")).start().await.unwrap();
     let address = runtime.http_addresses()[0];
     let _readers = (listen(address, "quiet").await, listen_by_http2(address, "quiet").await);

@@ -34,7 +34,7 @@ pub(crate) fn app(name: &str, folder: &Path, settings: &str) -> AppBuilder {
         ..RuntimeOptions::default()
     };
     let app = App::builder(name).isolated(folder).config(config(folder, settings));
-    app.with_node(node).with_runtime(|it| it.options(options))
+    app.with_node(node).runtime_options(options)
 }
 
 /// Parses settings in TOML, and adds a long time for each deadline that they leave open.

@@ -28,6 +28,7 @@ use umbel::modules::{
     Dependents, HttpConfig, Module, ModuleContext, Registration, Runtime, RuntimeOptions,
 };
 use umbel::services::{Failure, ServiceHost};
+use umbel_testkit::modules::BareRuntime;
 
 use crate::fixture;
 
@@ -140,7 +141,7 @@ async fn streaming(request: Request) -> impl IntoResponse {
 async fn start(drain: Duration) -> (Runtime, Arc<Semaphore>) {
     let permits = Arc::new(Semaphore::new(0));
     let shared = permits.clone();
-    let builder = Runtime::builder("shop").module(move || Chat(shared.clone()));
+    let builder = BareRuntime::new("shop").module(move || Chat(shared.clone()));
     let builder = builder.options(RuntimeOptions { drain, ..RuntimeOptions::default() });
     (builder.http(HttpConfig::new("127.0.0.1:0")).start().await.unwrap(), permits)
 }

@@ -9,8 +9,9 @@ use umbel::http::axum::middleware::map_request;
 use umbel::http::axum::routing::{get, post};
 use umbel::http::{Bearer, Secret};
 use umbel::modules::{
-    Dependents, Failure, HttpConfig, Module, ModuleContext, Registration, Runtime, RuntimeBuilder,
+    Dependents, Failure, HttpConfig, Module, ModuleContext, Registration, Runtime,
 };
+use umbel_testkit::modules::BareRuntime;
 
 #[derive(Clone)]
 struct Web {
@@ -59,8 +60,8 @@ fn text(path: &str, text: &'static str) -> Router {
     Router::new().route(path, get(async move || text))
 }
 
-fn builder(modules: impl IntoIterator<Item = Web>) -> RuntimeBuilder {
-    let builder = Runtime::builder("shop").http(HttpConfig::new("127.0.0.1:0"));
+fn builder(modules: impl IntoIterator<Item = Web>) -> BareRuntime {
+    let builder = BareRuntime::new("shop").http(HttpConfig::new("127.0.0.1:0"));
     modules.into_iter().fold(builder, |builder, module| builder.module(move || module.clone()))
 }
 
@@ -71,7 +72,7 @@ impl Site {
         Self::of(builder(modules)).await
     }
 
-    async fn of(builder: RuntimeBuilder) -> Self {
+    async fn of(builder: BareRuntime) -> Self {
         Self(builder.start().await.unwrap(), reqwest::Client::new())
     }
 

@@ -23,7 +23,7 @@ async fn spans_with(layer: fn(Router) -> Router) -> Vec<Received> {
     tracing_subscriber::registry().with(telemetry.layer()).init();
     let app = fixture::app("shop", folder.path(), "");
     let app = app.routes(Router::new().route("/{page}", get("hello")));
-    let app = app.with_runtime(move |it| it.routes_through(layer)).start().await.unwrap();
+    let app = app.routes_through(layer).start().await.unwrap();
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
     for page in ["first", "last"] {
         let request = client.get(format!("http://{}/{page}", app.http_addresses()[0]));

@@ -9,6 +9,7 @@ mod browsers;
 mod cancelled_end;
 mod catalog;
 mod code;
+mod database;
 mod deployments;
 mod durable_traces;
 mod error_classes;

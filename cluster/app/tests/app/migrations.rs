@@ -30,11 +30,14 @@ impl Module for Branch {
 async fn a_module_that_runs_elsewhere_is_not_taken_for_the_former_name_of_a_new_one() {
     for is_registered in [true, false] {
         let folder = TempDir::new().unwrap();
-        let shop = || fixture::app("shop", folder.path(), "app.mode = 'production'");
-        let first = || shop().module(|| Branch("north"));
+        let shop = |settings: &str| {
+            fixture::app("shop", folder.path(), &format!("app.mode = 'production'\n{settings}"))
+        };
+        let first = || shop("").module(|| Branch("north"));
         let second = || {
-            let program = if is_registered { first() } else { shop() };
-            program.module(|| Branch("south")).with_runtime(|it| it.elsewhere("north"))
+            let program = shop("elsewhere = ['north']");
+            let program = if is_registered { program.module(|| Branch("north")) } else { program };
+            program.module(|| Branch("south"))
         };
         first().migrate().await.unwrap();
         second().migrate().await.unwrap();

@@ -92,7 +92,7 @@ async fn be_the_child() {
             options.intensity.restarts = 0;
             options.module_intensity.restarts = 0;
             let (started, has_started) = tokio::sync::watch::channel(false);
-            let app = app.with_runtime(|it| it.options(options)).register(move |module| {
+            let app = app.runtime_options(options).register(move |module| {
                 let has_started = has_started.clone();
                 fail_at(module, move || {
                     let mut has_started = has_started.clone();

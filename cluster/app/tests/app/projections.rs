@@ -90,7 +90,7 @@ async fn a_stalled_projection_fails_no_module_and_goes_on_after_a_skip_or_a_repa
     };
     options.intensity.restarts = 0;
     options.module_intensity.restarts = 0;
-    let app = site.app().projection::<Article>("tags", tags).with_runtime(|it| it.options(options));
+    let app = site.app().projection::<Article>("tags", tags).runtime_options(options);
     let app = app.start().await.unwrap();
     for name in ["green", "green", "black", "black", "white"] {
         tag(&app, name).await;

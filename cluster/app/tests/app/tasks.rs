@@ -41,7 +41,7 @@ async fn while_a_task_fails_the_routes_answer_and_the_node_is_ready() {
         counter.send_modify(|it| *it += 1);
         async { Err(Failure::new("connection refused")) }
     });
-    let app = app.with_runtime(|it| it.options(without_restarts())).start().await.unwrap();
+    let app = app.runtime_options(without_restarts()).start().await.unwrap();
     for _ in 0..5 {
         timeout(PATIENCE, attempts.changed()).await.unwrap().unwrap();
         assert_eq!((status(&app, "/").await, status(&app, "/readyz").await), (200, 200));

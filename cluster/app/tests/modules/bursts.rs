@@ -9,11 +9,10 @@ use parking_lot::Mutex;
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 use umbel_app::modules::{
-    Event, EventError, EventOptions, Failure, Module, ModuleContext, Registration, Runtime,
-    WhenFull,
+    Event, EventError, EventOptions, Failure, Module, ModuleContext, Registration, WhenFull,
 };
 
-use crate::support::until;
+use crate::support::{BareRuntime, until};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Numbered {
@@ -57,7 +56,7 @@ async fn all_arrive(publishers: usize, events: usize, pause_every: usize, reload
     let handled = Arc::new(Mutex::new(Vec::new()));
     let noted = handled.clone();
     let make = move || Slow { handled: noted.clone(), pause_every };
-    let runtime = Runtime::builder("shop").module(make).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(make).start().await.unwrap();
     let publishing: Vec<_> = (0..publishers)
         .map(|publisher| {
             let events_of = runtime.events();
@@ -173,7 +172,7 @@ async fn a_handler_that_publishes_to_its_own_full_queue_gets_an_error_at_once() 
     };
     let options = EventOptions::new().capacity(2);
     let module = handling("again", options, again);
-    let runtime = Runtime::builder("shop").module(module).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(module).start().await.unwrap();
     let begun = tokio::time::Instant::now();
     for number in 0..100 {
         runtime.events().publish(Ping(number)).await.unwrap();
@@ -214,7 +213,7 @@ async fn two_handlers_that_publish_to_each_other_do_not_deadlock() {
             Ok(())
         }
     };
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(handling("ping", options.clone(), ping))
         .module(handling("pong", options, pong))
         .start()
@@ -233,7 +232,7 @@ async fn two_handlers_that_publish_to_each_other_do_not_deadlock() {
 async fn publishing_to_a_hanging_handler_times_out() {
     let hang = |_: Ping, _| std::future::pending();
     let module = handling("hanging", EventOptions::new().capacity(1), hang);
-    let runtime = Runtime::builder("shop").module(module).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(module).start().await.unwrap();
     let mut subscriber = runtime.events().subscribe::<Ping>().unwrap();
     let outcome = async {
         for number in 0.. {
@@ -263,7 +262,7 @@ async fn when_a_full_queue_drops_the_oldest_events_they_are_counted() {
     };
     let options = EventOptions::new().capacity(3).when_full(WhenFull::DropOldest);
     let module = handling("latest", options, slowly);
-    let runtime = Runtime::builder("shop").module(module).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(module).start().await.unwrap();
     let begun = tokio::time::Instant::now();
     for number in 0..100 {
         runtime.events().publish(Ping(number)).await.unwrap();
@@ -293,7 +292,7 @@ fn slow_handler(
 async fn events_queued_behind_an_old_instance_are_handled_before_a_shutdown() {
     let handled = Arc::default();
     let module = handling("slow", EventOptions::new(), slow_handler(&handled));
-    let runtime = Runtime::builder("shop").module(module).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(module).start().await.unwrap();
     for number in 0..5 {
         runtime.events().publish(Ping(number)).await.unwrap();
     }
@@ -307,7 +306,7 @@ async fn events_queued_behind_an_old_instance_are_handled_before_a_shutdown() {
 async fn when_an_upgrade_removes_a_handler_the_old_instance_finishes_its_events() {
     let handled = Arc::default();
     let module = handling("slow", EventOptions::new(), slow_handler(&handled));
-    let runtime = Runtime::builder("shop").module(module).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(module).start().await.unwrap();
     for number in 0..5 {
         runtime.events().publish(Ping(number)).await.unwrap();
     }

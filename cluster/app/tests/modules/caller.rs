@@ -12,6 +12,7 @@ use umbel_app::modules::{
 };
 use umbel_app::modules::{HttpConfig, UnloadError};
 use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
+use umbel_testkit::modules::BareRuntime;
 
 /// Unloads the module `quitter`, and reports the outcome.
 #[derive(Clone)]
@@ -109,7 +110,7 @@ async fn a_handler_that_unloads_its_own_module_gets_an_error_instead_of_waiting_
     let (outcomes, mut outcome) = tokio::sync::mpsc::unbounded_channel();
     let quit = Quit { runtime: Arc::default(), outcomes };
     let module = quit.clone();
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(move || Quitter(module.clone()))
         .http(HttpConfig::new("127.0.0.1:0"))
         .start()

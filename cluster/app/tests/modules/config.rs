@@ -1,12 +1,10 @@
 //! Tests of a runtime's configuration from a file and the environment.
 
 use serde::Deserialize;
-use umbel_app::modules::{
-    ConfigFormat, Failure, Module, ModuleState, Registration, Runtime, RuntimeConfig,
-};
+use umbel_app::modules::{ConfigFormat, Failure, Module, ModuleState, Registration, RuntimeConfig};
 use umbel_services::CallError;
 
-use crate::support::{Ask, Log, TestModule};
+use crate::support::{Ask, BareRuntime, Log, TestModule};
 
 #[derive(Debug, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields)]
@@ -72,7 +70,7 @@ async fn a_file_and_the_environment_configure_the_runtime() {
         "#,
         &[("UMBEL_RUNTIME_MODULES__ORDERING__MOST_ITEMS", "10"), ("SOMETHING_ELSE", "1")],
     );
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(|| Configured)
         .module(move || SectionReader(looking.clone()))
         .module(move || TestModule::new("catalog", &["notification"], &catalog))
@@ -121,7 +119,7 @@ async fn a_module_with_an_invalid_section_fails_to_load_with_the_reason() {
         ("most_items = 'many'", "most_items: invalid type: string, expected u32"),
     ] {
         let config = parsed(&format!("[modules.ordering]\n{section}"), &[]);
-        let started = Runtime::builder("shop").module(|| Configured).config(config).start().await;
+        let started = BareRuntime::new("shop").module(|| Configured).config(config).start().await;
         let why = started.unwrap_err().to_string();
         let begins = "module 'ordering' failed to register: configuration of module 'ordering': ";
         assert!(why.starts_with(begins) && why.contains(wanted), "{section}: {why}");
@@ -131,9 +129,9 @@ async fn a_module_with_an_invalid_section_fails_to_load_with_the_reason() {
 #[test]
 fn unknown_modules_and_keys_in_the_configuration_are_refused() {
     let unknown =
-        Runtime::builder("shop").module(|| Configured).config(parsed("run = ['odering']", &[]));
+        BareRuntime::new("shop").module(|| Configured).config(parsed("run = ['odering']", &[]));
     assert_eq!(
-        unknown.build().unwrap_err().to_string(),
+        unknown.plan().unwrap_err().to_string(),
         "`run` lists module 'odering', which is not registered; registered modules: 'ordering'",
     );
     let wrong = RuntimeConfig::parse("rum = []", ConfigFormat::Toml, []).unwrap_err().to_string();
@@ -147,7 +145,7 @@ async fn a_service_with_remote_placement_does_not_start_here() {
         "[services.services.catalog]\nplacement = 'remote'\nresolve_within = '10ms'\nretries = 0",
         &[],
     );
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(move || TestModule::new("catalog", &[], &log))
         .config(config)
         .start()

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use umbel_app::modules::{
-    ConfigFormat, Failure, Module, ModuleContext, Needs, Registration, Runtime, RuntimeConfig,
-};
+use umbel_app::modules::{Failure, Module, ModuleContext, Needs, Registration};
 use umbel_database::{Database, Migration, sqlx};
+use umbel_testkit::modules::BareRuntime;
 
 const CATALOG: &[Migration] = &[
     Migration::new(1, "items", "CREATE TABLE item (name TEXT PRIMARY KEY, cents BIGINT NOT NULL)"),
@@ -65,20 +64,19 @@ fn tables(
     move || Tables { name, requires, migrations, can_start: true, seen: seen.clone() }
 }
 
-fn at(directory: &tempfile::TempDir) -> RuntimeConfig {
+async fn open(directory: &tempfile::TempDir) -> Database {
     let url = format!("sqlite:{}", directory.path().join("shop.db").display());
-    let config = format!("[database]\nurl = {url:?}");
-    RuntimeConfig::parse(&config, ConfigFormat::Toml, []).unwrap()
+    Database::open(&url).await.unwrap()
 }
 
 #[tokio::test]
 async fn migrations_run_once_and_after_those_of_required_modules() {
     let (directory, seen) = (tempfile::tempdir().unwrap(), Seen::default());
     for _ in 0..2 {
-        let runtime = Runtime::builder("shop")
+        let runtime = BareRuntime::new("shop")
             .module(tables("ordering", &["catalog"], ORDERING, &seen))
             .module(tables("catalog", &[], CATALOG, &seen))
-            .config(at(&directory))
+            .database(open(&directory).await)
             .start()
             .await
             .unwrap();
@@ -90,7 +88,7 @@ async fn migrations_run_once_and_after_those_of_required_modules() {
             .unwrap();
         assert_eq!(items, 1);
         assert!(runtime.shutdown(std::time::Duration::from_secs(60)).await);
-        assert!(database.is_closed(), "the runtime closes the database that it has opened");
+        database.close().await.unwrap();
     }
     let first = seen.lock().iter().take(2).cloned().collect::<Vec<_>>();
     assert_eq!(first, ["catalog: item umbel_migrations", "ordering: item orders umbel_migrations"]);
@@ -108,16 +106,17 @@ impl Module for WithoutMigrations {
 async fn migrations_do_not_run_again_after_a_rename_or_a_move_to_a_new_module() {
     let (directory, seen) = (tempfile::tempdir().unwrap(), Seen::default());
     for (name, other) in [("catalog", "blog"), ("goods", "blog"), ("wares", "goods")] {
-        let runtime = Runtime::builder("shop")
+        let runtime = BareRuntime::new("shop")
             .module(tables(name, &[], CATALOG, &seen))
             .module(move || WithoutMigrations(other))
-            .config(at(&directory))
+            .database(open(&directory).await)
             .start()
             .await
             .unwrap();
         let items = sqlx::query_scalar::<_, i64>("SELECT COUNT(*) FROM item");
         assert_eq!(items.fetch_one(runtime.database().unwrap().pool()).await.unwrap(), 1);
         assert!(runtime.shutdown(std::time::Duration::from_secs(60)).await);
+        runtime.database().unwrap().close().await.unwrap();
     }
 }
 
@@ -125,9 +124,9 @@ async fn migrations_do_not_run_again_after_a_rename_or_a_move_to_a_new_module() 
 async fn when_a_migration_fails_only_its_module_is_not_loaded() {
     const BROKEN: &[Migration] = &[Migration::new(1, "nonsense", "CREATE NONSENSE")];
     let (directory, seen) = (tempfile::tempdir().unwrap(), Seen::default());
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(tables("catalog", &[], CATALOG, &seen))
-        .config(at(&directory))
+        .database(open(&directory).await)
         .start()
         .await
         .unwrap();
@@ -145,9 +144,9 @@ async fn after_an_upgrade_that_was_rolled_back_the_old_version_can_be_reloaded()
         Migration::new(3, "more", "ALTER TABLE item ADD COLUMN stock BIGINT NOT NULL DEFAULT 0"),
     ];
     let (directory, seen) = (tempfile::tempdir().unwrap(), Seen::default());
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(tables("catalog", &[], CATALOG, &seen))
-        .config(at(&directory))
+        .database(open(&directory).await)
         .start()
         .await
         .unwrap();
@@ -159,7 +158,7 @@ async fn after_an_upgrade_that_was_rolled_back_the_old_version_can_be_reloaded()
 }
 
 #[tokio::test]
-async fn a_database_from_the_program_is_used_and_stays_open() {
+async fn each_module_gets_the_database_which_stays_open_after_the_runtime() {
     struct Undeclared;
     impl Module for Undeclared {
         fn name(&self) -> &str {
@@ -184,38 +183,10 @@ async fn a_database_from_the_program_is_used_and_stays_open() {
         }
     }
     let database = Database::open("sqlite::memory:").await.unwrap();
-    let builder = Runtime::builder("shop").module(|| Declared).database(database.clone());
+    let builder = BareRuntime::new("shop").module(|| Declared).database(database.clone());
     let runtime = builder.start().await.unwrap();
-    // A module must declare that it needs a database, because another process might have none.
-    let why = runtime.load(|| Undeclared).await.unwrap_err().to_string();
-    assert!(why.contains("does not declare that it needs one"), "{why}");
+    runtime.load(|| Undeclared).await.unwrap();
     runtime.shutdown(std::time::Duration::from_secs(60)).await;
     assert!(!database.is_closed());
     database.health().await.unwrap();
-}
-
-#[tokio::test]
-async fn an_unusable_database_is_reported_before_any_module_starts() {
-    let seen = Seen::default();
-    let config = "[database]\nurl = 'sqlite:/dev/null/shop.db'";
-    let config = RuntimeConfig::parse(config, ConfigFormat::Toml, []).unwrap();
-    let started = Runtime::builder("shop")
-        .module(tables("catalog", &[], CATALOG, &seen))
-        .config(config)
-        .start()
-        .await;
-    let why = started.unwrap_err().to_string();
-    assert!(why.starts_with("failed to open the runtime's database"), "{why}");
-    assert_eq!(seen.lock().len(), 0);
-}
-
-#[tokio::test]
-async fn the_configured_limits_of_transactions_reach_the_database() {
-    let config = "[database]\nurl = 'sqlite::memory:'\n\
-        operation_within = '1s'\ntransaction_idle_max = '2s'\nlock_within = '3s'";
-    let config = RuntimeConfig::parse(config, ConfigFormat::Toml, []).unwrap();
-    let runtime = Runtime::builder("shop").config(config).start().await.unwrap();
-    let it = runtime.database().unwrap().options();
-    let limits = [Some(it.operation_within), it.transaction_idle_max, it.lock_within];
-    assert_eq!(limits.map(|it| it.unwrap().as_secs()), [1, 2, 3]);
 }

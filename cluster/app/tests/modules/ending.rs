@@ -11,7 +11,7 @@ use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message};
 use umbel_app::modules::{Ended, Event, Failure, Module, ModuleContext, Registration, Runtime};
 use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
-use umbel_testkit::modules::{Log, Placed, until};
+use umbel_testkit::modules::{BareRuntime, Log, Placed, until};
 
 const WITHIN: Duration = Duration::from_secs(20);
 
@@ -50,7 +50,7 @@ async fn shop(log: &Log, parts: fn(&mut Registration, Log)) -> Runtime {
             async { Ok(()) }
         });
     });
-    let shop = Runtime::builder("shop").module(move || payment.clone());
+    let shop = BareRuntime::new("shop").module(move || payment.clone());
     shop.module(move || mail.clone()).start().await.unwrap()
 }
 
@@ -267,7 +267,7 @@ async fn a_call_that_is_cut_off_leaves_time_for_the_hooks_of_the_next_module() {
     let payment = Parts("payment", log.clone(), |module, log| {
         module.service(ServiceHost::new("till", move || Till(log.clone())));
     });
-    let runtime = Runtime::builder("shop").module(move || mail.clone());
+    let runtime = BareRuntime::new("shop").module(move || mail.clone());
     let runtime = runtime.module(move || payment.clone()).start().await.unwrap();
     let services = runtime.services().clone();
     tokio::spawn(async move { services.call("till", Stuck).await });

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use umbel_app::modules::{Event, Failure, Module, ModuleContext, Registration, Runtime};
+use umbel_app::modules::{Event, Failure, Module, ModuleContext, Registration};
 
-use crate::support::{Log, Placed, until};
+use crate::support::{BareRuntime, Log, Placed, until};
 
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
 struct Other;
@@ -56,7 +56,7 @@ impl Module for Handler {
 async fn after_an_upgrade_that_adds_a_handler_each_event_is_handled_once() {
     let (log, later) = (Log::default(), Log::default());
     let (first, second) = (log.clone(), later.clone());
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(move || Handler { log: first.clone(), is_later: false })
         .start()
         .await
@@ -79,7 +79,7 @@ async fn when_handling_an_event_fails_no_other_event_is_lost_and_nothing_restart
     let log = Log::default();
     let shared = log.clone();
     let make = move || Handler { log: shared.clone(), is_later: false };
-    let runtime = Runtime::builder("shop").module(make).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(make).start().await.unwrap();
     let mut events = runtime.supervisor().events();
     for order in 0..500 {
         runtime.events().publish(Placed { order }).await.unwrap();

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use umbel_app::modules::{Dependents, Failure, HttpConfig, Module, ModuleContext, Runtime};
 
-use crate::support::{Fault, Log, TestModule, short_timeouts, until};
+use crate::support::{BareRuntime, Fault, Log, TestModule, short_timeouts, until};
 
 const SOON: Duration = Duration::from_secs(5);
 
@@ -81,7 +81,7 @@ struct Site {
 }
 
 impl Site {
-    async fn start(builder: umbel_app::modules::RuntimeBuilder) -> Self {
+    async fn start(builder: BareRuntime) -> Self {
         let runtime = builder.http(config()).start().await.unwrap();
         let (modules, admin) = (runtime.http_addresses()[0], runtime.admin_addresses()[0]);
         Self { runtime, modules, admin, client: Client::new() }
@@ -102,7 +102,7 @@ impl Site {
 
 #[tokio::test]
 async fn routes_appear_and_disappear_with_their_module() {
-    let site = Site::start(Runtime::builder("shop").module(|| Web::new("catalog"))).await;
+    let site = Site::start(BareRuntime::new("shop").module(|| Web::new("catalog"))).await;
     assert_eq!(site.get("/catalog/generation").await, (StatusCode::OK, "1".to_owned()));
     assert_eq!(site.get("/ordering/generation").await.0, StatusCode::NOT_FOUND);
     site.runtime.load(|| Web::new("ordering")).await.unwrap();
@@ -121,7 +121,7 @@ async fn routes_appear_and_disappear_with_their_module() {
 
 #[tokio::test]
 async fn a_module_whose_routes_cannot_be_mounted_is_not_loaded() {
-    let site = Site::start(Runtime::builder("shop").module(|| Web::new("catalog"))).await;
+    let site = Site::start(BareRuntime::new("shop").module(|| Web::new("catalog"))).await;
     let load = |prefix, routes| {
         let module = move || Web { prefix: Some(prefix), routes, ..Web::new("other") };
         site.runtime.load(module)
@@ -145,7 +145,7 @@ async fn a_module_whose_routes_cannot_be_mounted_is_not_loaded() {
 
 #[tokio::test]
 async fn an_upgrade_can_move_the_routes() {
-    let site = Site::start(Runtime::builder("shop").module(|| Web::new("catalog"))).await;
+    let site = Site::start(BareRuntime::new("shop").module(|| Web::new("catalog"))).await;
     let moved = || Web { prefix: Some("/shop/catalog"), ..Web::new("catalog") };
     site.runtime.upgrade("catalog", moved).await.unwrap();
     assert_eq!(site.get("/catalog/generation").await.0, StatusCode::NOT_FOUND);
@@ -159,7 +159,7 @@ async fn an_upgrade_can_move_the_routes() {
 async fn when_an_upgrade_cannot_move_the_routes_the_old_ones_stay() {
     let catalog = || Web { prefix: Some("/shop/a"), ..Web::new("catalog") };
     let other = || Web { prefix: Some("/shop/b"), ..Web::new("other") };
-    let site = Site::start(Runtime::builder("shop").module(catalog).module(other)).await;
+    let site = Site::start(BareRuntime::new("shop").module(catalog).module(other)).await;
     // The other module has the same route under this prefix.
     let moved = || Web { prefix: Some("/shop/b"), ..Web::new("catalog") };
     site.runtime.upgrade("catalog", moved).await.unwrap_err();
@@ -170,7 +170,7 @@ async fn when_an_upgrade_cannot_move_the_routes_the_old_ones_stay() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_request_fails_while_a_module_is_reloaded() {
-    let site = Arc::new(Site::start(Runtime::builder("shop").module(|| Web::new("catalog"))).await);
+    let site = Arc::new(Site::start(BareRuntime::new("shop").module(|| Web::new("catalog"))).await);
     let (stop, requests) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
     let mut clients = JoinSet::new();
     for _ in 0..8 {
@@ -203,7 +203,7 @@ async fn the_runtime_is_ready_when_all_modules_are_healthy() {
     let is_healthy = Arc::new(AtomicBool::new(true));
     let shared = is_healthy.clone();
     let module = move || Web { is_healthy: shared.clone(), ..Web::new("catalog") };
-    let site = Site::start(Runtime::builder("shop").module(module)).await;
+    let site = Site::start(BareRuntime::new("shop").module(module)).await;
     assert_eq!(site.get("/healthz").await.0, StatusCode::OK);
     let (status, parts) = site.get("/readyz").await;
     assert_eq!(status, StatusCode::OK, "{parts}");
@@ -220,7 +220,7 @@ async fn the_admin_api_lists_loads_unloads_and_reloads_modules() {
     let log = Log::default();
     let ordering = || Web { requires: &["catalog"], ..Web::new("ordering") };
     let faulty = move || TestModule::new("faulty", &[], &log).fault(Fault::Startup);
-    let builder = Runtime::builder("shop").module(|| Web::new("catalog")).module(ordering);
+    let builder = BareRuntime::new("shop").module(|| Web::new("catalog")).module(ordering);
     let site = Site::start(builder.elsewhere("payment")).await;
     site.runtime.load(faulty).await.unwrap_err();
 
@@ -284,7 +284,7 @@ async fn the_admin_api_answers_504_if_a_module_takes_too_long_to_start() {
         let hangs = hangs.clone();
         move || Slow(hangs.clone())
     };
-    let site = Site::start(Runtime::builder("shop").module(module).options(short_timeouts())).await;
+    let site = Site::start(BareRuntime::new("shop").module(module).options(short_timeouts())).await;
     hangs.store(true, Ordering::Relaxed);
     for change in ["reload", "unload", "load"] {
         let (status, answer) = site.admin(Method::POST, &format!("/modules/slow/{change}")).await;
@@ -300,7 +300,7 @@ async fn the_admin_api_answers_504_if_a_module_takes_too_long_to_start() {
 
 #[tokio::test]
 async fn the_admin_api_requires_its_token_and_is_separate_from_the_modules_routes() {
-    let site = Site::start(Runtime::builder("shop").module(|| Web::new("catalog"))).await;
+    let site = Site::start(BareRuntime::new("shop").module(|| Web::new("catalog"))).await;
     let url = format!("http://{}/modules", site.admin);
     for request in [
         site.client.get(&url),
@@ -318,10 +318,10 @@ async fn the_admin_api_requires_its_token_and_is_separate_from_the_modules_route
     assert!(site.admin.ip().is_loopback());
     assert_eq!(site.runtime.modules().len(), 1);
     // The admin API is off by default.
-    let builder = Runtime::builder("other").module(|| Web::new("catalog"));
+    let builder = BareRuntime::new("other").module(|| Web::new("catalog"));
     let runtime = builder.http(HttpConfig::new("127.0.0.1:0")).start().await.unwrap();
     assert_eq!(runtime.admin_addresses(), []);
-    let without = Runtime::builder("third").module(|| Web::new("catalog")).start().await.unwrap();
+    let without = BareRuntime::new("third").module(|| Web::new("catalog")).start().await.unwrap();
     assert_eq!((without.http_addresses(), without.admin_addresses()), (vec![], vec![]));
 }
 
@@ -332,7 +332,7 @@ async fn invalid_http_settings_are_reported_before_any_module_starts() {
     let address = taken.local_addr().unwrap().to_string();
     let start = |config: HttpConfig| {
         let log = log.clone();
-        Runtime::builder("shop")
+        BareRuntime::new("shop")
             .module(move || TestModule::new("catalog", &[], &log))
             .http(config)
             .start()
@@ -355,7 +355,7 @@ async fn each_request_passes_through_the_layers_of_the_program() {
             next.run(request)
         }))
     };
-    let builder = Runtime::builder("shop").module(|| Web::new("catalog")).routes_through(through);
+    let builder = BareRuntime::new("shop").module(|| Web::new("catalog")).routes_through(through);
     let site = Site::start(builder).await;
     site.get("/catalog/generation").await;
     site.runtime.reload("catalog").await.unwrap();
@@ -369,7 +369,7 @@ async fn a_second_layer_wraps_the_first_and_keeps_its_check() {
     let cors = axum::middleware::map_response(async |response: axum::response::Response| {
         ([("access-control-allow-origin", "*")], response)
     });
-    let builder = Runtime::builder("shop")
+    let builder = BareRuntime::new("shop")
         .module(|| Web::new("catalog"))
         .routes_through(move |routes| routes.layer(token.clone()))
         .routes_through(move |routes| routes.layer(cors.clone()));
@@ -384,7 +384,7 @@ async fn a_second_layer_wraps_the_first_and_keeps_its_check() {
 
 #[tokio::test]
 async fn when_adding_a_layer_panics_the_start_fails_and_names_the_module() {
-    let builder = Runtime::builder("shop").module(|| Web::new("catalog")).http(config());
+    let builder = BareRuntime::new("shop").module(|| Web::new("catalog")).http(config());
     let why =
         builder.routes_through(|_| panic!("no routes")).start().await.unwrap_err().to_string();
     assert!(why.contains("catalog") && why.contains("no routes"), "{why}");
@@ -392,7 +392,7 @@ async fn when_adding_a_layer_panics_the_start_fails_and_names_the_module() {
 
 #[tokio::test]
 async fn a_healthy_module_does_not_hide_a_failed_check_of_the_same_name() {
-    let builder = Runtime::builder("shop").module(|| Web::new("node"));
+    let builder = BareRuntime::new("shop").module(|| Web::new("node"));
     let site = Site::start(builder.ready_when("node", || Err("no lease".into()))).await;
     assert_eq!(site.get("/readyz").await.0, StatusCode::SERVICE_UNAVAILABLE);
 }
@@ -421,7 +421,7 @@ async fn a_request_during_the_start_is_told_to_try_again() {
     let address = format!("127.0.0.2:{}", reserved.local_addr().unwrap().port());
     let url = format!("http://{address}/catalog/generation");
     let early = url.clone();
-    let builder = Runtime::builder("shop").module(move || Early(early.clone()));
+    let builder = BareRuntime::new("shop").module(move || Early(early.clone()));
     let builder = builder.module(|| Web::new("catalog")).http(HttpConfig::new(&address));
     let _runtime = builder.start().await.unwrap();
     assert_eq!(reqwest::get(url).await.unwrap().status(), StatusCode::OK);

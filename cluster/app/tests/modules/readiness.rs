@@ -6,6 +6,7 @@ use serde_json::Value;
 use umbel_app::modules::{Failure, HttpConfig, Module, ModuleContext, Runtime};
 use umbel_database::{Database, DatabaseOptions, DatabaseUrl};
 use umbel_testkit::log::Warnings;
+use umbel_testkit::modules::BareRuntime;
 
 const HIDDEN: &str = "its check has failed: see the log of the process";
 
@@ -31,7 +32,7 @@ async fn parts(runtime: &Runtime) -> Value {
 #[tokio::test]
 async fn when_a_health_check_passes_on_an_error_only_the_log_and_the_program_get_its_text() {
     let warnings = Warnings::record();
-    let runtime = Runtime::builder("shop").module(|| Catalog).http(HttpConfig::new("127.0.0.1:0"));
+    let runtime = BareRuntime::new("shop").module(|| Catalog).http(HttpConfig::new("127.0.0.1:0"));
     let runtime = runtime.start().await.unwrap();
     for _ in 0..2 {
         assert_eq!(parts(&runtime).await["catalog"], HIDDEN);
@@ -45,7 +46,7 @@ async fn when_the_database_fails_only_the_log_gets_its_error() {
     let (warnings, folder) = (Warnings::record(), tempfile::tempdir().unwrap());
     let options = DatabaseOptions::new(DatabaseUrl::file(folder.path().join("shop.db")));
     let database = Database::open_with(options).await.unwrap();
-    let runtime = Runtime::builder("shop").database(database.clone());
+    let runtime = BareRuntime::new("shop").database(database.clone());
     let runtime = runtime.http(HttpConfig::new("127.0.0.1:0")).start().await.unwrap();
     database.close().await.unwrap();
     assert_eq!(parts(&runtime).await["database"], HIDDEN);

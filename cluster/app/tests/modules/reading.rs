@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use umbel_app::modules::{
-    ConfigError, ConfigFormat, Failure, Module, ModuleContext, Runtime, RuntimeConfig,
+    ConfigError, ConfigFormat, Failure, Module, ModuleContext, RuntimeConfig,
 };
-use umbel_testkit::modules::{Log, TestModule};
+use umbel_testkit::modules::{BareRuntime, Log, TestModule};
 
 /// The sections that a module found, as its type `T` or as the error's text.
 type Found<T> = Arc<Mutex<Vec<Result<T, String>>>>;
@@ -42,7 +42,7 @@ async fn read<T: DeserializeOwned + Send + Sync + 'static>(
 ) -> Result<T, String> {
     let found = Found::<T>::default();
     let module = found.clone();
-    let runtime = Runtime::builder("shop").module(move || Payment(module.clone())).config(config);
+    let runtime = BareRuntime::new("shop").module(move || Payment(module.clone())).config(config);
     let runtime = runtime.start().await.unwrap();
     runtime.system().shutdown(Duration::from_secs(5)).await;
     found.lock().pop().unwrap()
@@ -304,7 +304,7 @@ async fn warnings(file: &str) -> String {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("shop.toml");
     std::fs::write(&path, file).unwrap();
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(move || TestModule::new("catalog", &[], &log))
         .config(RuntimeConfig::read(path).unwrap());
     runtime.start().await.unwrap();

@@ -8,6 +8,7 @@ use umbel_app::modules::{
     ConfigFormat, Dependents, Failure, HttpConfig, Module, ModuleContext, Registration, Runtime,
     RuntimeConfig,
 };
+use umbel_testkit::modules::BareRuntime;
 
 /// Offers a value from its section.
 struct Payment;
@@ -61,7 +62,7 @@ async fn a_reload_reads_the_file_again_and_an_invalid_file_changes_nothing() {
     let mut config = RuntimeConfig::read(&file).unwrap();
     config.modules.insert("till".into(), json!({ "set": "by the program" }));
     let runtime =
-        Runtime::builder("shop").module(|| Payment).module(|| Till).config(config).start().await;
+        BareRuntime::new("shop").module(|| Payment).module(|| Till).config(config).start().await;
     let runtime = runtime.unwrap();
     assert_eq!(most_cents(&runtime).await, "100");
 
@@ -99,7 +100,7 @@ async fn a_program_can_replace_the_configuration() {
         let text = format!("{HTTP}[modules.payment]\nmost_cents = {most}");
         RuntimeConfig::parse(&text, ConfigFormat::Toml, []).unwrap()
     };
-    let builder = Runtime::builder("shop").module(|| Payment).module(|| Till);
+    let builder = BareRuntime::new("shop").module(|| Payment).module(|| Till);
     let runtime = builder.config(parsed(100)).start().await.unwrap();
     runtime.reconfigure(parsed(200)).unwrap();
     assert_eq!(most_cents(&runtime).await, "100", "the change takes effect only after a reload");
@@ -126,7 +127,7 @@ fn from_file() -> (tempfile::NamedTempFile, RuntimeConfig) {
 #[tokio::test]
 async fn a_reload_applies_a_new_admin_token_and_refuses_an_unusable_one() {
     let (file, config) = from_file();
-    let runtime = Runtime::builder("shop").module(|| Payment).config(config).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(|| Payment).config(config).start().await.unwrap();
     for (old, new) in [("open", "007"), ("007", "7")] {
         fs::write(&file, HTTP.replace("open", new)).unwrap();
         let (status, answer) = reload(&runtime, old).await;
@@ -150,7 +151,7 @@ async fn a_reload_keeps_an_admin_token_that_the_program_has_set() {
     for is_by_builder in [true, false] {
         let (file, mut config) = from_file();
         let http = HttpConfig::new("127.0.0.1:0").admin_at("127.0.0.1:0", "vault");
-        let mut builder = Runtime::builder("shop").module(|| Payment);
+        let mut builder = BareRuntime::new("shop").module(|| Payment);
         match is_by_builder {
             true => builder = builder.http(http),
             false => config.http = Some(http),
@@ -173,7 +174,7 @@ async fn a_reload_keeps_an_admin_token_that_the_program_has_set() {
 #[tokio::test]
 async fn each_reload_names_the_changed_keys_that_need_a_restart() {
     let (file, config) = from_file();
-    let runtime = Runtime::builder("shop").module(|| Payment).config(config).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(|| Payment).config(config).start().await.unwrap();
     let changed = "run = ['payment']\nhttp.listen = '127.0.0.1:1'\nservices.till.retries = 1\n\
         modules.payment.most_cents = 5";
     fs::write(&file, changed).unwrap();

@@ -7,18 +7,19 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval};
 use umbel_actors::System;
+use umbel_app::modules::Failure;
 use umbel_app::modules::{
     Change, Dependents, LoadError, Module, ModuleContext, Registration, ReplaceError, Runtime,
 };
-use umbel_app::modules::{Failure, RuntimeBuilder};
 
 use crate::support::{
-    Ask, AskOther, Fault, Log, Placed, STARTUP_FAULTS, TestModule, short_timeouts, until,
+    Ask, AskOther, BareRuntime, Fault, Log, Placed, STARTUP_FAULTS, TestModule, short_timeouts,
+    until,
 };
 
-fn shop(log: &Log) -> RuntimeBuilder {
+fn shop(log: &Log) -> BareRuntime {
     let (ordering, catalog) = (log.clone(), log.clone());
-    Runtime::builder("shop")
+    BareRuntime::new("shop")
         .module(move || TestModule::new("catalog", &[], &catalog))
         .module(move || TestModule::new("ordering", &["catalog"], &ordering))
 }
@@ -227,7 +228,7 @@ async fn a_running_change_ends_when_the_system_shuts_down() {
     let system = System::new("test");
     let before = tasks();
     let (log, (ordering, catalog)) = (Log::default(), (Log::default(), Log::default()));
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .system(&system)
         .module(move || TestModule::new("catalog", &[], &catalog))
         .module(move || TestModule::new("ordering", &["catalog"], &ordering))
@@ -348,7 +349,7 @@ async fn after_a_reload_the_old_instance_finishes_its_calls() {
     let release = Arc::new(tokio::sync::Semaphore::new(0));
     let (counted, permits) = (running.clone(), release.clone());
     let make = move || Slow { running: counted.clone(), release: permits.clone() };
-    let runtime = Runtime::builder("shop").module(make).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(make).start().await.unwrap();
     let asking = runtime.clone();
     let call = tokio::spawn(async move { asking.services().call("slow", Ask).await });
     until("the call is running", || running.load(Ordering::SeqCst) == 1).await;

@@ -1,16 +1,14 @@
 //! Tests of required modules that do not run in this process.
 
-use umbel_app::modules::{
-    ConfigFormat, LoadError, ModuleState, Runtime, RuntimeBuilder, RuntimeConfig,
-};
+use umbel_app::modules::{ConfigFormat, LoadError, ModuleState, RuntimeConfig};
 use umbel_services::LocalDirectory;
 
-use crate::support::{Log, TestModule};
+use crate::support::{BareRuntime, Log, TestModule};
 
 /// Returns a runtime of two modules. `ordering` requires `payment`.
-fn shop(config: &str) -> RuntimeBuilder {
+fn shop(config: &str) -> BareRuntime {
     let (first, second) = (Log::default(), Log::default());
-    Runtime::builder("shop")
+    BareRuntime::new("shop")
         .module(move || TestModule::new("payment", &[], &first))
         .module(move || TestModule::new("ordering", &["payment"], &second))
         .config(RuntimeConfig::parse(config, ConfigFormat::Toml, []).unwrap())
@@ -18,7 +16,7 @@ fn shop(config: &str) -> RuntimeBuilder {
 
 #[tokio::test]
 async fn in_a_single_process_a_module_is_refused_if_a_required_one_does_not_run() {
-    let why = shop("run = ['ordering']").build().unwrap_err();
+    let why = shop("run = ['ordering']").plan().unwrap_err();
     assert_eq!(
         why.to_string(),
         "module 'ordering' requires 'payment', which is registered but not listed in `run`: add it to \

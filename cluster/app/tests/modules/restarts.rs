@@ -8,13 +8,12 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use umbel_actors::supervision::{Backoff, Intensity};
-use umbel_app::modules::__private::Part;
+use umbel_app::__private::Part;
 use umbel_app::modules::{
-    Failure, Module, ModuleContext, ModuleState, Registration, Runtime, RuntimeBuilder,
-    RuntimeOptions,
+    Failure, Module, ModuleContext, ModuleState, Registration, Runtime, RuntimeOptions,
 };
-use umbel_testkit::modules::Log;
 use umbel_testkit::modules::fragile::fail_at;
+use umbel_testkit::modules::{BareRuntime, Log};
 
 const LONG: Duration = Duration::from_secs(300);
 
@@ -108,8 +107,8 @@ async fn start(modules: &[Failing]) -> Runtime {
     shop(modules).options(options).start().await.unwrap()
 }
 
-fn shop(modules: &[Failing]) -> RuntimeBuilder {
-    modules.iter().cloned().fold(Runtime::builder("shop"), |all, it| all.module(move || it.clone()))
+fn shop(modules: &[Failing]) -> BareRuntime {
+    modules.iter().cloned().fold(BareRuntime::new("shop"), |all, it| all.module(move || it.clone()))
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,7 +150,7 @@ async fn an_optional_module_pauses_between_its_restarts_even_without_a_backoff()
     let reports = Failing { is_optional: true, ..module("reports", &[], &Log::default()) };
     let options = RuntimeOptions { module_backoff: Backoff::none(), ..RuntimeOptions::default() };
     let made = reports.clone();
-    let builder = Runtime::builder("shop").options(options).module(move || made.clone());
+    let builder = BareRuntime::new("shop").options(options).module(move || made.clone());
     let _runtime = builder.start().await.unwrap();
     reports.cannot_start.store(true, SeqCst);
     reports.fail.notify_one();

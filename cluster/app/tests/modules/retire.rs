@@ -11,11 +11,10 @@ use futures_util::{FutureExt, StreamExt, stream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use umbel_app::modules::{
-    Dependents, HttpConfig, Module, ModuleContext, Runtime, RuntimeBuilder, RuntimeOptions,
-    UnloadError,
+    Dependents, HttpConfig, Module, ModuleContext, Runtime, RuntimeOptions, UnloadError,
 };
 
-use crate::support::{Log, TestModule};
+use crate::support::{BareRuntime, Log, TestModule};
 
 const SOON: Duration = Duration::from_secs(60);
 /// A deadline that no test waits for.
@@ -48,9 +47,9 @@ impl Module for Streams {
     }
 }
 
-fn streams(drain: Duration) -> RuntimeBuilder {
+fn streams(drain: Duration) -> BareRuntime {
     let options = RuntimeOptions { drain, ..RuntimeOptions::default() };
-    Runtime::builder("shop")
+    BareRuntime::new("shop")
         .module(|| Streams)
         .options(options)
         .http(HttpConfig::new("127.0.0.1:0"))

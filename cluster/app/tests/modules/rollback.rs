@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use umbel_app::modules::{
-    Dependents, Failure, Module, ModuleContext, Registration, ReplaceError, Runtime, RuntimeOptions,
+    Dependents, Failure, Module, ModuleContext, Registration, ReplaceError, RuntimeOptions,
 };
 use umbel_database::{Database, DatabaseUrl, Migration};
 use umbel_services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
 
-use crate::support::Ask;
+use crate::support::{Ask, BareRuntime};
 
 /// A service that works, or one that is unhealthy and fails all calls.
 struct Till {
@@ -51,7 +51,7 @@ impl Module for Shop {
 async fn a_module_with_an_unhealthy_service_does_not_take_over() {
     let options =
         RuntimeOptions { healthy: Duration::from_millis(200), ..RuntimeOptions::default() };
-    let shop = Runtime::builder("shop").module(|| Shop { is_stuck: false }).options(options);
+    let shop = BareRuntime::new("shop").module(|| Shop { is_stuck: false }).options(options);
     let runtime = shop.start().await.unwrap();
     let why = runtime.upgrade("shop", || Shop { is_stuck: true }).await.unwrap_err();
     assert!(matches!(why, ReplaceError::Unhealthy { .. }), "{why}");
@@ -90,7 +90,7 @@ impl Module for Catalog {
 async fn after_a_failed_upgrade_has_migrated_the_database_the_previous_version_still_loads() {
     let directory = tempfile::tempdir().unwrap();
     let url = DatabaseUrl::file(directory.path().join("shop.db"));
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(|| Catalog { is_new: false })
         .database(Database::open_with(url.clone()).await.unwrap())
         .start()
@@ -102,7 +102,7 @@ async fn after_a_failed_upgrade_has_migrated_the_database_the_previous_version_s
     runtime.load_known("catalog").await.unwrap();
     runtime.system().shutdown(Duration::from_secs(5)).await;
     // The next process can also start the previous version.
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(|| Catalog { is_new: false })
         .database(Database::open_with(url).await.unwrap())
         .start()

@@ -6,20 +6,21 @@ use umbel_actors::Backoff;
 use umbel_actors::supervision::{EventKind, Intensity, Observed};
 use umbel_app::modules::Failure;
 use umbel_app::modules::{
-    Change, Dependents, Ended, LoadError, Module, ModuleState, OfferError, Registration, Runtime,
+    Change, Dependents, Ended, LoadError, Module, ModuleState, OfferError, Registration,
     RuntimeOptions, UnloadError,
 };
 
 use crate::support::fragile::{Fail, FragileModule, fail_actor};
 use crate::support::{
-    Ask, AskOther, Fault, Log, Placed, STARTUP_FAULTS, TestModule, short_timeouts, until,
+    Ask, AskOther, BareRuntime, Fault, Log, Placed, STARTUP_FAULTS, TestModule, short_timeouts,
+    until,
 };
 
 const SOON: Duration = Duration::from_secs(60);
 
-fn shop(log: &Log) -> umbel_app::modules::RuntimeBuilder {
+fn shop(log: &Log) -> BareRuntime {
     let (ordering, catalog, infra) = (log.clone(), log.clone(), log.clone());
-    Runtime::builder("shop")
+    BareRuntime::new("shop")
         .module(move || TestModule::new("ordering", &["catalog", "infra"], &ordering))
         .module(move || TestModule::new("catalog", &["infra"], &catalog))
         .module(move || TestModule::new("infra", &[], &infra))
@@ -28,11 +29,11 @@ fn shop(log: &Log) -> umbel_app::modules::RuntimeBuilder {
 #[tokio::test]
 async fn modules_start_in_dependency_order_and_stop_in_reverse() {
     let log = Log::default();
-    let plan = shop(&log).build().unwrap();
+    let plan = shop(&log).plan().unwrap();
     assert_eq!(plan.order().collect::<Vec<_>>(), ["infra", "catalog", "ordering"]);
     assert_eq!(log.all(), [""; 0], "nothing runs yet");
 
-    let runtime = plan.start().await.unwrap();
+    let runtime = shop(&log).start().await.unwrap();
     let started = ["register infra", "start infra", "register catalog", "start catalog"];
     assert_eq!(log.take(), [&started[..], &["register ordering", "start ordering"]].concat());
     let (answer, _) = runtime.services().call("ordering", AskOther("infra".into())).await.unwrap();
@@ -49,7 +50,7 @@ async fn when_a_shutdown_hook_fails_the_other_modules_still_stop() {
         let log = Log::default();
         let (of_last, of_middle) = (log.clone(), log.clone());
         let of_first = log.clone();
-        let runtime = Runtime::builder("shop")
+        let runtime = BareRuntime::new("shop")
             .module(move || TestModule::new("infra", &[], &of_first))
             .module(move || TestModule::new("catalog", &["infra"], &of_middle).fault(fault))
             .module(move || TestModule::new("ordering", &["catalog"], &of_last))
@@ -72,7 +73,7 @@ async fn when_a_module_fails_to_start_the_modules_before_it_are_stopped() {
         }
         let log = Log::default();
         let (of_first, of_last) = (log.clone(), log.clone());
-        let started = Runtime::builder("shop")
+        let started = BareRuntime::new("shop")
             .module(move || TestModule::new("infra", &[], &of_first))
             .module(move || TestModule::new("ordering", &["infra"], &of_last).fault(fault))
             .options(short_timeouts())
@@ -100,22 +101,22 @@ fn inconsistent_modules_are_refused_before_anything_runs() {
     let log = Log::default();
     let (one, two) = (log.clone(), log.clone());
     let alone =
-        Runtime::builder("shop").module(move || TestModule::new("ordering", &["infra"], &one));
+        BareRuntime::new("shop").module(move || TestModule::new("ordering", &["infra"], &one));
     assert_eq!(
-        alone.build().unwrap_err().to_string(),
+        alone.plan().unwrap_err().to_string(),
         "module 'ordering' requires 'infra', which is not registered",
     );
     let first = log.clone();
-    let twice = Runtime::builder("shop")
+    let twice = BareRuntime::new("shop")
         .module(move || TestModule::new("ordering", &[], &first))
         .module(move || TestModule::new("ordering", &[], &two));
-    assert_eq!(twice.build().unwrap_err().to_string(), "module 'ordering' is registered twice");
+    assert_eq!(twice.plan().unwrap_err().to_string(), "module 'ordering' is registered twice");
     let (one, two, three) = (log.clone(), log.clone(), log.clone());
-    let circle = Runtime::builder("shop")
+    let circle = BareRuntime::new("shop")
         .module(move || TestModule::new("ordering", &["payment"], &one))
         .module(move || TestModule::new("payment", &["notification"], &two))
         .module(move || TestModule::new("notification", &["ordering"], &three));
-    let why = circle.build().unwrap_err().to_string();
+    let why = circle.plan().unwrap_err().to_string();
     assert!(why.starts_with("modules require each other in a cycle: "), "{why}");
     let path: Vec<_> = why.split(": ").nth(1).unwrap().split(" -> ").collect();
     assert_eq!((path.len(), path.first()), (4, path.last()), "{why}");
@@ -133,10 +134,10 @@ fn without_the_database_feature_a_module_that_needs_a_database_is_refused() {
             umbel_app::modules::Needs::database()
         }
     }
-    let runtime = Runtime::builder("shop").module(|| NeedsDatabase).build();
+    let runtime = BareRuntime::new("shop").module(|| NeedsDatabase).plan();
     assert_eq!(
         runtime.unwrap_err().to_string(),
-        "module 'reader' needs a database: enable the feature `database` of umbel-modules",
+        "module 'reader' needs a database: enable the feature `database` of umbel",
     );
 }
 
@@ -259,12 +260,12 @@ async fn offers_of_required_modules_are_found_by_key_and_type() {
     assert_eq!(remote.state, ModuleState::Elsewhere);
 }
 
-fn fragile(log: &Log) -> umbel_app::modules::RuntimeBuilder {
+fn fragile(log: &Log) -> BareRuntime {
     let part = |name, requires| {
         let module = FragileModule::new(name, requires, log);
         move || module.clone()
     };
-    Runtime::builder("shop")
+    BareRuntime::new("shop")
         .module(part("infra", &[]))
         .module(part("catalog", &["infra"]))
         .module(part("ordering", &["catalog"]))

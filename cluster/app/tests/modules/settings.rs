@@ -6,12 +6,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use serde::Deserialize;
+use umbel_app::__private::BuildError;
 use umbel_app::modules::{
-    BuildError, ConfigError, ConfigFormat, Failure, Module, ModuleContext, Runtime, RuntimeConfig,
-    Secret,
+    ConfigError, ConfigFormat, Failure, Module, ModuleContext, RuntimeConfig, Secret,
 };
 
-use crate::support::{Log, TestModule};
+use crate::support::{BareRuntime, Log, TestModule};
 
 const ADMIN: &str = "[http]\nlisten = \"127.0.0.1:0\"\n[http.admin]\nlisten = \"127.0.0.1:0\"\n";
 const ADMIN_YAML: &str = "http:\n  listen: 127.0.0.1:0\n  admin:\n    listen: 127.0.0.1:0\n";
@@ -214,12 +214,12 @@ fn a_section_for_an_unknown_module_is_refused() {
     let log = Log::default();
     let shop = |file: &str| {
         let (ordering, catalog) = (log.clone(), log.clone());
-        Runtime::builder("shop")
+        BareRuntime::new("shop")
             .module(move || TestModule::new("ordering", &["catalog"], &ordering))
             .module(move || TestModule::new("catalog", &[], &catalog))
             .elsewhere("billing")
             .config(parse_as(ConfigFormat::Toml, file, &[]).unwrap())
-            .build()
+            .plan()
     };
     let why = shop("[modules.orderng]\nmost_items = 1").unwrap_err();
     assert!(matches!(&why, BuildError::Section { module, .. } if module == "orderng"));
@@ -260,7 +260,7 @@ impl Module for Shop {
 async fn section(file: &str, variables: &[(&str, &str)]) -> Result<Section, String> {
     let shop = Shop(Arc::default());
     let made = shop.clone();
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(move || made.clone())
         .config(parse_as(ConfigFormat::Toml, file, variables).unwrap())
         .start()

@@ -1,11 +1,10 @@
 //! Variables for modules whose names have hyphens or capitals.
 
 use serde_json::Value;
-use umbel_app::modules::{
-    BuildError, ConfigFormat, Failure, Module, Registration, Runtime, RuntimeBuilder, RuntimeConfig,
-};
+use umbel_app::__private::BuildError;
+use umbel_app::modules::{ConfigFormat, Failure, Module, Registration, RuntimeConfig};
 
-use crate::support::Log;
+use crate::support::{BareRuntime, Log};
 
 /// A module that logs the keys `a`, `b` and `c` of its section.
 struct Named(&'static str, Log);
@@ -29,8 +28,8 @@ fn config(file: &str, variables: &[(&str, u32)]) -> RuntimeConfig {
     RuntimeConfig::parse(file, ConfigFormat::Toml, variables).unwrap()
 }
 
-fn shop(names: &[&'static str], config: RuntimeConfig, log: &Log) -> RuntimeBuilder {
-    let mut shop = Runtime::builder("shop").config(config);
+fn shop(names: &[&'static str], config: RuntimeConfig, log: &Log) -> BareRuntime {
+    let mut shop = BareRuntime::new("shop").config(config);
     for &name in names {
         let log = log.clone();
         shop = shop.module(move || Named(name, log.clone()));
@@ -73,7 +72,7 @@ fn an_ambiguous_variable_and_another_spelling_in_a_file_are_refused() {
         shop(&["my-shop", "My_Shop"], config("", &[("MY_SHOP__A", 1)]), &Log::default());
     let misspelled = shop(&["my-shop"], config("modules.my_shop.a = 1", &[]), &Log::default());
     for refused in [ambiguous, misspelled] {
-        let why = refused.build().unwrap_err();
+        let why = refused.plan().unwrap_err();
         assert!(matches!(&why, BuildError::Section { module, .. } if module == "my_shop"), "{why}");
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use umbel_actors::{Backoff, Strategy};
 use umbel_app::modules::{Failure, Module, ModuleContext, Registration, Runtime, RuntimeOptions};
+use umbel_testkit::modules::BareRuntime;
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -42,7 +43,7 @@ impl Rates {
         let rates = Self { failures, attempts: Arc::default(), startups: Arc::default() };
         let module = rates.clone();
         let options = RuntimeOptions { module_backoff: backoff, ..RuntimeOptions::default() };
-        let runtime = Runtime::builder("shop").options(options).module(move || module.clone());
+        let runtime = BareRuntime::new("shop").options(options).module(move || module.clone());
         (rates, runtime.start().await.unwrap())
     }
 

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message};
-use umbel_app::modules::{Failure, Module, ModuleContext, Registration, Runtime};
+use umbel_app::modules::{Failure, Module, ModuleContext, Registration};
 
 use crate::support::fragile::{Fail, FailingActor};
-use crate::support::until;
+use crate::support::{BareRuntime, until};
 
 #[derive(Message, Clone)]
 struct Tick;
@@ -69,7 +69,7 @@ async fn timers_from_on_startup_stop_when_the_module_is_restarted() {
     let (ticks, starts) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
     let (counted, started) = (ticks.clone(), starts.clone());
     let make = move || TimerModule { ticks: counted.clone(), starts: started.clone() };
-    let runtime = Runtime::builder("shop").module(make).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(make).start().await.unwrap();
     let failing_actor = runtime.system().whereis::<Fail>("module/ticking#1/failing_actor").unwrap();
     failing_actor.tell(Fail).await.unwrap();
     until("the module has restarted", || starts.load(Ordering::SeqCst) == 2).await;

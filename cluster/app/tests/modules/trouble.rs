@@ -6,22 +6,20 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, System};
-use umbel_app::modules::{
-    Change, Failure, Module, ModuleState, Registration, ReplaceError, Runtime, RuntimeBuilder,
-};
+use umbel_app::modules::{Change, Failure, Module, ModuleState, Registration, ReplaceError};
 use umbel_services::{
     CallOptions, Directory, DirectoryError, Follow, LocalDirectory, ServiceHost, ServiceView,
 };
 
 use crate::support::fragile::{Fail, FragileModule, fail_instance};
-use crate::support::{Ask, Fault, Log, TestModule, short_timeouts, until};
+use crate::support::{Ask, BareRuntime, Fault, Log, TestModule, short_timeouts, until};
 
 const SOON: Duration = Duration::from_secs(10);
 
-fn shop(log: &Log) -> RuntimeBuilder {
+fn shop(log: &Log) -> BareRuntime {
     let catalog = FragileModule::new("catalog", &[], log);
     let ordering = FragileModule::new("ordering", &["catalog"], log);
-    Runtime::builder("shop").module(move || catalog.clone()).module(move || ordering.clone())
+    BareRuntime::new("shop").module(move || catalog.clone()).module(move || ordering.clone())
 }
 
 /// Returns the log lines of one instance.
@@ -160,7 +158,7 @@ async fn when_a_child_hangs_while_starting_the_load_times_out_and_other_changes_
     runtime.reload("catalog").await.unwrap();
     // Even with a long time limit for starting, a shutdown ends the start.
     let patient =
-        Runtime::builder("patient").module(|| TestModule::new("infra", &[], &Log::default()));
+        BareRuntime::new("patient").module(|| TestModule::new("infra", &[], &Log::default()));
     let patient = patient.start().await.unwrap();
     let loading = patient.clone();
     let load = tokio::spawn(async move { loading.load(|| HangingModule).await });
@@ -195,7 +193,7 @@ async fn a_module_that_cannot_restart_for_a_while_does_not_end_the_runtime() {
     let log = Log::default();
     let module = FragileModule::new("catalog", &[], &log);
     let cannot_start = module.cannot_start.clone();
-    let runtime = Runtime::builder("shop").module(move || module.clone()).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(move || module.clone()).start().await.unwrap();
     cannot_start.store(true, Ordering::SeqCst);
     fail_instance(runtime.system(), "catalog#1").await;
     until("three restarts have failed", || of(&log, "start catalog#1").len() >= 4).await;
@@ -211,7 +209,7 @@ async fn a_restarted_module_gets_no_calls_before_on_startup_has_finished() {
     let log = Log::default();
     let module = FragileModule::new("catalog", &[], &log);
     let starts = module.starts.clone();
-    let runtime = Runtime::builder("shop").module(move || module.clone()).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(move || module.clone()).start().await.unwrap();
     runtime.services().call("catalog", Ask).await.unwrap();
     let start_lock = starts.lock().await;
     fail_instance(runtime.system(), "catalog#1").await;
@@ -266,7 +264,7 @@ async fn a_module_cannot_register_two_services_with_the_same_name() {
             Ok(())
         }
     }
-    let started = Runtime::builder("shop").module(|| SameServiceTwice).start().await;
+    let started = BareRuntime::new("shop").module(|| SameServiceTwice).start().await;
     let why = started.unwrap_err().to_string();
     assert_eq!(why, "module 'twice' failed to register: it registers service 'same' twice");
 }
@@ -284,7 +282,7 @@ async fn two_modules_cannot_have_services_with_the_same_name() {
             Ok(())
         }
     }
-    let runtime = Runtime::builder("shop").module(|| SameService("a")).start().await.unwrap();
+    let runtime = BareRuntime::new("shop").module(|| SameService("a")).start().await.unwrap();
     for _ in 0..2 {
         let why = runtime.load(|| SameService("b")).await.unwrap_err().to_string();
         assert_eq!(
@@ -357,7 +355,7 @@ async fn when_the_runtime_stops_waiting_changes_are_cancelled() {
 async fn a_shutdown_ends_within_its_time_limit() {
     let log = Log::default();
     let (first, last) = (log.clone(), log.clone());
-    let runtime = Runtime::builder("shop")
+    let runtime = BareRuntime::new("shop")
         .module(move || TestModule::new("infra", &[], &first))
         .module(move || TestModule::new("catalog", &["infra"], &last).fault(Fault::ShutdownHangs))
         .start()

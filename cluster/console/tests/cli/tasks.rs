@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::sleep;
-use umbel::modules::{Failure, Module, Registration, Runtime, RuntimeOptions};
+use umbel::modules::{Failure, Module, Registration, RuntimeOptions};
 use umbel::{Backoff, System};
 use umbel_cluster::observe::schema::{Answer, Finding, Request, Severity};
 use umbel_cluster::protocol::Identity;
 use umbel_cluster::{MemoryNetwork, Node, Observe};
 use umbel_testkit::clock::Paused;
+use umbel_testkit::modules::BareRuntime;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -55,7 +56,7 @@ async fn each_failing_task_is_in_the_status_until_it_has_run_for_a_minute() {
     let node = node.listen("a").observe(Observe::new().without_socket()).start().await.unwrap();
     let partner = Partner::default();
     let module = partner.clone();
-    let runtime = Runtime::builder("shop").system(node.system()).module(move || module.clone());
+    let runtime = BareRuntime::new("shop").system(node.system()).module(move || module.clone());
     let module_backoff = Backoff::constant(100 * SECOND);
     let runtime = runtime.options(RuntimeOptions { module_backoff, ..RuntimeOptions::default() });
     let _runtime = runtime.start().await.unwrap();

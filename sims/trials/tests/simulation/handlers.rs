@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use umbel_app::modules::{Event, Module, Registration, Runtime};
+use umbel_app::modules::{Event, Module, Registration};
 use umbel_services::{Failure, HandleBatch, Method, Methods, Service, ServiceHost};
 use umbel_sims::Faults;
+use umbel_testkit::modules::BareRuntime;
 
 use crate::programs::{calm, fails};
 
@@ -62,11 +63,12 @@ fn hurried(by_event: bool) -> String {
         calm(world).seeds(20).faults(Faults::Random(0)).system(move |_, system| async move {
             let books = Books::default();
             let latest = books.0.clone();
-            let runtime = Runtime::builder("shop")
+            let runtime = BareRuntime::new("shop")
                 .module(move || books.clone())
                 .system(&system)
                 .start()
-                .await?;
+                .await
+                .unwrap();
             for number in 1..40 {
                 if by_event {
                     runtime.events().publish(Paid(number)).await?;

@@ -16,11 +16,12 @@ use serde_json::value::RawValue;
 use umbel_actors::{Overflow, TraceContext, codec, wire};
 use umbel_cluster::__private::Tap;
 use umbel_cluster::{ClusterSubscription, ClusterTopic, Node, TopicError};
+use umbel_services::Payload;
 
 use self::pacing::Pacing;
 use self::queue::{Arrival, Queue};
-use crate::modules::{
-    EventBus, EventError, EventOptions, EventSource, LocalEvents, Occurrence, Payload,
+use crate::modules::events::{
+    EventBus, EventError, EventOptions, EventSource, LocalEvents, Occurrence,
 };
 
 /// The prefix of the local topics that carry events to the handlers of the same process.

@@ -1,4 +1,4 @@
-//! The sections that only an `App` reads. `docs/reference/configuration.md` describes their keys.
+//! The sections `app`, `cluster` and `observe`. `docs/reference/configuration.md` describes their keys.
 
 use std::path::PathBuf;
 use std::time::Duration;

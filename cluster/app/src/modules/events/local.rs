@@ -22,7 +22,7 @@ pub const PUBLISH_WITHIN: Duration = Duration::from_secs(10);
 
 /// Distributes events within one system.
 #[derive(Clone, Debug)]
-pub struct LocalEvents {
+pub(crate) struct LocalEvents {
     system: System,
     prefix: &'static str,
     waits: WaitGraph,
@@ -31,36 +31,29 @@ pub struct LocalEvents {
 impl LocalEvents {
     /// Returns the event bus of a system.
     #[must_use]
-    pub fn new(system: &System) -> Self {
+    pub(crate) fn new(system: &System) -> Self {
         Self::with_prefix(system, "")
     }
 
     /// Returns an event bus that uses topics of the system whose names begin with `prefix`. A bus
     /// between several processes needs such separate topics for the events of its own process.
     #[must_use]
-    pub fn with_prefix(system: &System, prefix: &'static str) -> Self {
+    pub(crate) fn with_prefix(system: &System, prefix: &'static str) -> Self {
         Self { system: system.clone(), prefix, waits: WaitGraph::default() }
     }
 
-    /// Returns the topic whose event the current task handles. For cluster crates.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn handled_topic() -> Option<&'static str> {
-        Activity::handled_topic()
-    }
-
     /// Records that a handler of `handled` waits for one of `topic`, until the result is dropped.
-    /// Returns `None` if that would be a deadlock. For cluster crates.
-    #[doc(hidden)]
+    /// Returns `None` if that would be a deadlock.
+    #[cfg(feature = "ownership")]
     #[must_use]
-    pub fn record_wait(&self, handled: &str, topic: &str) -> Option<impl Send + use<>> {
+    pub(crate) fn record_wait(&self, handled: &str, topic: &str) -> Option<impl Send + use<>> {
         self.waits.wait(handled, topic)
     }
 
-    /// Returns `topic`, and the topics whose handlers wait for it. For cluster crates.
-    #[doc(hidden)]
+    /// Returns `topic`, and the topics whose handlers wait for it.
+    #[cfg(feature = "ownership")]
     #[must_use]
-    pub fn blocked_by(&self, topic: &str) -> Vec<String> {
+    pub(crate) fn blocked_by(&self, topic: &str) -> Vec<String> {
         self.waits.blocked_by(topic)
     }
 

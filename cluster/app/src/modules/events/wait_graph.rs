@@ -30,6 +30,7 @@ impl WaitGraph {
     }
 
     /// Returns `topic`, and the topics whose handlers wait for it, directly or through others.
+    #[cfg(feature = "ownership")]
     pub(super) fn blocked_by(&self, topic: &str) -> Vec<String> {
         let edges = self.0.lock();
         let waiting: BTreeSet<_> =

@@ -1,4 +1,4 @@
-//! The children that supervise a module's parts from other crates.
+//! The children that supervise the parts that a module owns across its reloads.
 
 use std::sync::Arc;
 use std::time::Duration;

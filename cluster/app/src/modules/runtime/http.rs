@@ -28,10 +28,6 @@ use super::parts::{HttpParts, RouterLayer};
 use super::requests::PendingRequests;
 use crate::modules::context::ModuleContext;
 use crate::modules::error::LoadError;
-use crate::modules::options::SHUTDOWN_DELAY;
-
-/// The environment variable that Kubernetes sets in each container.
-const KUBERNETES: &str = "KUBERNETES_SERVICE_HOST";
 
 /// The table of the modules' routes, and the servers.
 #[derive(Default)]
@@ -63,11 +59,8 @@ pub(super) struct PreparedRoutes(Vec<(String, Router)>);
 
 impl Http {
     pub(super) fn new(parts: &HttpParts) -> Self {
-        let default = match std::env::var_os(KUBERNETES) {
-            Some(_) => SHUTDOWN_DELAY,
-            None => Duration::ZERO,
-        };
-        let shutdown_delay = parts.shutdown_delay.unwrap_or(default);
+        let configured = parts.config.as_ref().and_then(|http| http.shutdown_delay);
+        let shutdown_delay = configured.unwrap_or(parts.shutdown_delay);
         Self { layers: parts.layers.clone(), shutdown_delay, ..Self::default() }
     }
 

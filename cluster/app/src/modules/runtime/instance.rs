@@ -64,14 +64,8 @@ impl Instance {
         module: &SharedModule,
         generation: u64,
     ) -> Result<Registration, Failure> {
-        let (requires, needs_database) = (module.requires(), module.needs_database());
-        let context = ModuleContext::new(
-            resources.clone(),
-            module.name(),
-            requires,
-            needs_database,
-            generation,
-        );
+        let context =
+            ModuleContext::new(resources.clone(), module.name(), module.requires(), generation);
         let mut registration = Registration::new(context.with_optional(module.is_optional()));
         module.on_register(&mut registration)?;
         registration.error.take().map_or(Ok(registration), Err)

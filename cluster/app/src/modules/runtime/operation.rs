@@ -378,7 +378,7 @@ impl Shared {
     /// read access to the database.
     #[cfg(feature = "database")]
     async fn migrate(&self, new_module: &SharedModule) -> Result<(), LoadError> {
-        if let Some(database) = self.resources.database.get()
+        if let Some(database) = &self.resources.database
             && !new_module.migrations().is_empty()
         {
             let (name, migrations) = (new_module.name(), new_module.migrations());
@@ -398,7 +398,7 @@ impl Shared {
             return Err(LoadError::Missing { module: module.to_owned(), requires });
         }
         #[cfg(feature = "database")]
-        let has_database = self.resources.database.get().is_some();
+        let has_database = self.resources.database.is_some();
         #[cfg(not(feature = "database"))]
         let has_database = false;
         if new_module.needs_database() && !has_database {

@@ -1,54 +1,52 @@
-//! The parts from which a runtime is started.
+//! The parts on which a runtime is started.
 
-use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+use umbel_actors::__private::Erased;
 use umbel_actors::System;
-use umbel_services::Directory;
+use umbel_http::{HttpServerBuilder, Metrics};
+use umbel_services::{Directory, Failure};
 
+use crate::app::Inner;
 use crate::modules::config::HttpConfig;
-use crate::modules::config::RuntimeConfig;
+use crate::modules::context::ModuleContext;
 use crate::modules::events::EventBus;
-use crate::modules::module::Factory;
 use crate::modules::options::RuntimeOptions;
 
-/// The parts from which a runtime is started.
-pub(crate) struct Parts {
+/// The parts that an application lends to its runtime. The runtime stops neither the system nor the database.
+pub struct Parts {
     pub(crate) name: String,
-    pub(crate) system: Option<System>,
-    pub(crate) directory: Option<Arc<dyn Directory>>,
+    pub(crate) system: System,
+    /// `None` only in Umbel's own tests.
+    pub(crate) app: Option<Weak<Erased<Inner>>>,
+    /// The limits of the modules. The setting `http.drain` overrides `drain`.
+    pub options: RuntimeOptions,
+    /// The directory of services. Without one, only this process finds them.
+    pub directory: Option<Arc<dyn Directory>>,
+    /// The bus of events. Without one, they stay in this process.
     pub(crate) bus: Option<Arc<dyn EventBus>>,
-    pub(crate) extension: Option<Arc<dyn Any + Send + Sync>>,
-    pub(crate) config: RuntimeConfig,
-    pub(crate) options: RuntimeOptions,
-    pub(crate) factories: BTreeMap<String, Factory>,
-    pub(crate) elsewhere: BTreeSet<String>,
+    /// The database of the modules.
     #[cfg(feature = "database")]
-    pub(crate) with_migrations: umbel_database::__private::Program,
-    #[cfg(feature = "database")]
-    pub(crate) database: DatabaseParts,
-    pub(crate) http: HttpParts,
+    pub database: Option<umbel_database::Database>,
+    /// The parts of the HTTP servers.
+    pub http: HttpParts,
 }
 
-/// The modules' database: its options, or one that is already open. Both are `None` if there is no
-/// database.
-#[cfg(feature = "database")]
-pub(crate) struct DatabaseParts {
-    pub(crate) options: Option<umbel_database::DatabaseOptions>,
-    pub(crate) open: Option<umbel_database::Database>,
-}
-
-#[cfg(feature = "database")]
-impl DatabaseParts {
-    /// Opens the database. A missing SQLite file is created.
-    pub(super) async fn open(
-        self,
-    ) -> Result<Option<umbel_database::Database>, umbel_database::OpenError> {
-        match (self.open, self.options) {
-            (Some(database), _) => Ok(Some(database)),
-            (None, Some(options)) => umbel_database::Database::open_with(options).await.map(Some),
-            (None, None) => Ok(None),
+impl Parts {
+    /// Returns the parts of a runtime that has only a system.
+    #[must_use]
+    pub fn new(name: &str, system: &System) -> Self {
+        Self {
+            name: name.to_owned(),
+            system: system.clone(),
+            app: None,
+            options: RuntimeOptions::default(),
+            directory: None,
+            bus: None,
+            #[cfg(feature = "database")]
+            database: None,
+            http: HttpParts::default(),
         }
     }
 }
@@ -57,31 +55,26 @@ impl DatabaseParts {
 pub(crate) type RouterLayer = Arc<dyn Fn(axum::Router) -> axum::Router + Send + Sync>;
 
 /// A change of the server for the modules' routes. Its context has the runtime's name.
-pub(crate) type ServerChange = Arc<
-    dyn Fn(
-            umbel_http::HttpServerBuilder,
-            &crate::modules::context::ModuleContext,
-        ) -> Result<umbel_http::HttpServerBuilder, umbel_services::Failure>
-        + Send
-        + Sync,
+type ServerChange = Arc<
+    dyn Fn(HttpServerBuilder, &ModuleContext) -> Result<HttpServerBuilder, Failure> + Send + Sync,
 >;
 
 /// A further condition of `/readyz`.
-pub(crate) type Condition = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+type Condition = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// The parts from which the servers are started.
-#[derive(Clone, Default)]
-pub(crate) struct HttpParts {
-    pub(crate) config: Option<HttpConfig>,
-    pub(crate) options: umbel_http::HttpOptions,
-    pub(crate) metrics: Option<umbel_http::Metrics>,
-    pub(crate) conditions: Vec<(&'static str, Condition)>,
+#[derive(Default)]
+pub struct HttpParts {
+    /// The servers to start before the modules.
+    pub config: Option<HttpConfig>,
     /// The addresses to try if a module has routes, and `config` is `None`.
     pub(crate) default_addresses: Vec<String>,
-    pub(crate) layers: Vec<RouterLayer>,
+    /// The delay after SIGTERM, unless `config` has one.
+    pub(crate) shutdown_delay: Duration,
+    pub(crate) metrics: Option<Metrics>,
+    /// The conditions of `/readyz`, with their names.
+    pub conditions: Vec<(&'static str, Condition)>,
+    /// The layers of each module's routes, the innermost first.
+    pub layers: Vec<RouterLayer>,
     pub(crate) changes: Vec<ServerChange>,
-    /// The value of
-    /// [`RuntimeBuilder::http_shutdown_delay`](crate::modules::RuntimeBuilder::http_shutdown_delay), if it
-    /// was set.
-    pub(crate) shutdown_delay: Option<std::time::Duration>,
 }

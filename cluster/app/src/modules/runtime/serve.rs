@@ -14,7 +14,6 @@ use umbel_services::Failure;
 
 use super::admin;
 use super::admin_token::AdminToken;
-use super::parts::HttpParts;
 use super::shared::Shared;
 use crate::modules::config::HttpConfig;
 use crate::modules::context::ModuleContext;
@@ -27,13 +26,12 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 type Warnings = Mutex<LogThrottle<String>>;
 
 impl Shared {
-    /// Starts an application's default server for a module with routes, unless one runs.
+    /// Starts the default server for a module with routes, unless one runs.
     pub(super) async fn serve_by_default(self: &Arc<Self>, module: &str) -> Result<(), LoadError> {
         let mut outcome = Ok(());
         for address in &self.http_parts.default_addresses {
             if self.http.addresses().is_empty() {
-                let config = Some(HttpConfig::new(address));
-                outcome = self.serve(HttpParts { config, ..self.http_parts.clone() }).await;
+                outcome = self.serve(&HttpConfig::new(address)).await;
             }
         }
         outcome.map_err(|why| LoadError::Start {
@@ -43,10 +41,12 @@ impl Shared {
         })
     }
 
-    /// Starts the configured servers.
-    pub(super) async fn serve(self: &Arc<Self>, parts: HttpParts) -> Result<(), StartRuntimeError> {
-        let Some(config) = parts.config else { return Ok(()) };
-        let options = config.options(parts.options);
+    /// Starts the server for the routes, and the admin API if `config` has one.
+    pub(super) async fn serve(
+        self: &Arc<Self>,
+        config: &HttpConfig,
+    ) -> Result<(), StartRuntimeError> {
+        let (parts, options) = (&self.http_parts, config.options());
         // Check the token before any server starts.
         let guard = match &config.admin {
             Some(admin) => {
@@ -63,8 +63,8 @@ impl Shared {
             .listen(config.listen.as_str())
             .options(options.clone())
             .ready(move || readiness(for_readiness.clone(), warnings.clone()));
-        if let Some(metrics) = parts.metrics {
-            server = server.metrics(metrics);
+        if let Some(metrics) = &parts.metrics {
+            server = server.metrics(metrics.clone());
         }
         if let Some(readers) = config.readers {
             server = server.readers(readers.get());
@@ -73,8 +73,7 @@ impl Shared {
             server = server.origins(origins);
         }
         for change in &parts.changes {
-            let context =
-                ModuleContext::new(self.resources.clone(), &self.name, Vec::new(), false, 0);
+            let context = ModuleContext::new(self.resources.clone(), &self.name, Vec::new(), 0);
             server = change(server, &context)
                 .map_err(|why| LoadError::Register { module: self.name.clone(), why })?;
         }
@@ -130,7 +129,7 @@ async fn readiness(runtime: Weak<Shared>, warnings: Arc<Warnings>) -> Readiness 
         readiness = with_part(readiness, instance.name(), health);
     }
     #[cfg(feature = "database")]
-    if let Some(database) = runtime.resources.database.get() {
+    if let Some(database) = &runtime.resources.database {
         let health = database.ping().await;
         let health =
             health.map_err(|why| public_reason("database", &Failure::from(why), &warnings));

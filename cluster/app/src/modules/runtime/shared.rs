@@ -35,17 +35,12 @@ pub(super) struct Shared {
     /// Held during a change of the modules, except while a module that is unloaded finishes its work.
     pub(super) changing: tokio::sync::Mutex<()>,
     pub(super) unloading: Unloading,
-    /// True once all modules from the builder have started.
+    /// True once all modules of the plan have started.
     pub(super) is_started: AtomicBool,
     /// The deadline of the shutdown, once one has begun.
     pub(super) stopping: watch::Sender<Option<Deadline>>,
     /// The way in which the runtime stopped, once it has.
     pub(super) ended: watch::Sender<Option<Ended>>,
-    /// True if the runtime created the system, and stops it at the end.
-    pub(super) owns_system: bool,
-    /// True if the runtime opened the database, and closes it at the end.
-    #[cfg(feature = "database")]
-    pub(super) owns_database: bool,
     pub(super) http: Http,
     pub(super) http_parts: super::parts::HttpParts,
 }

@@ -13,7 +13,7 @@ use super::shared::Shared;
 use crate::modules::phase::Phase;
 use crate::modules::view::Ended;
 
-/// The least time for the last steps of [`Runtime::shutdown`](super::Runtime::shutdown), when all modules have stopped.
+/// The longest time for the last requests to the admin API, when all modules have stopped.
 const FINAL_STOP_WITHIN: Duration = Duration::from_secs(5);
 
 /// The time after a runtime's shutdown at which stored work goes on, unless the system ends too.
@@ -33,7 +33,7 @@ impl Staged for Shared {
                 Stage::Unready => {
                     self.http.announce_shutdown(deadline.left()).await;
                 }
-                Stage::Close => self.close(deadline.left()).await,
+                Stage::Close => self.http.stop_admin(deadline.left().min(FINAL_STOP_WITHIN)).await,
                 _ => {
                     self.begin_shutdown(deadline);
                     self.run_stage(stage).await;
@@ -80,15 +80,9 @@ impl Shared {
             let late_jobs = system.run_stage(Stage::StoredWork, deadline).await;
             self.run_stage(Stage::Work).await;
             self.run_stage(Stage::Hooks).await;
-            let mut is_clean = late_jobs.is_empty() && self.resources.losses.all().is_empty();
-            if self.owns_system {
-                is_clean &=
-                    system.shutdown(deadline.left().max(FINAL_STOP_WITHIN)).await.is_clean();
-            } else if jobs.is_empty() {
-                self.close(FINAL_STOP_WITHIN).await;
-            } else {
-                self.http.stop_admin(FINAL_STOP_WITHIN).await;
-                // Durable actors may use the runtime's database, so it stays open until the system ends.
+            let is_clean = late_jobs.is_empty() && self.resources.losses.all().is_empty();
+            self.http.stop_admin(FINAL_STOP_WITHIN).await;
+            if !jobs.is_empty() {
                 let system = system.clone();
                 task::spawn(Box::pin(async move {
                     if timeout(RESUME_AFTER, system.stopped()).await.is_err() && !system.is_ending()
@@ -238,18 +232,6 @@ impl Shared {
         self.table.clear();
         self.resources.bus.take_losses().into_iter().for_each(|line| losses.add(line));
         self.record_end(Ended::ShutDown);
-    }
-
-    /// Stops the admin API, and closes the database if the runtime has opened it.
-    async fn close(&self, within: Duration) {
-        self.http.stop_admin(within.min(FINAL_STOP_WITHIN)).await;
-        #[cfg(feature = "database")]
-        if self.owns_database
-            && let Some(database) = self.resources.database.get()
-            && let Err(why) = database.close().await
-        {
-            tracing::warn!(target: "umbel::module", %why, "failed to close the database cleanly");
-        }
     }
 
     /// Spawns the task that owns the modules. They are freed even if tokio drops it.

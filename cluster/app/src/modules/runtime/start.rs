@@ -1,7 +1,6 @@
 //! The start of a runtime.
 
 use std::sync::Arc;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::BoxFuture;
@@ -10,11 +9,12 @@ use tokio::sync::watch;
 use umbel_actors::__private::after;
 use umbel_actors::__private::task;
 use umbel_actors::supervision::Intensity;
-use umbel_actors::{Strategy, Supervisor, System};
+use umbel_actors::{Strategy, Supervisor};
 use umbel_services::ServiceManager;
 
 use super::Runtime;
 use super::http::Http;
+#[cfg(feature = "durable")]
 use super::loaded::Loaded;
 use super::parts::Parts;
 use super::shared::Shared;
@@ -26,31 +26,29 @@ use crate::modules::events::{LocalEvents, RuntimeBus};
 use crate::modules::losses::Losses;
 use crate::modules::module::SharedModule;
 use crate::modules::options::RETRY_MIN;
+use crate::modules::plan::Plan;
 use crate::modules::resources::Resources;
 use crate::modules::settings::Settings;
 
 impl Runtime {
-    /// Starts the supervisor, the servers and the database, and then loads the modules in this order.
+    /// Starts the supervisor and the servers, and then loads the modules in the order of the plan.
+    ///
+    /// # Errors
+    /// Returns the first error. The modules that had started were stopped again, in reverse order.
     pub(crate) fn start(
-        parts: Parts,
-        handle: &OnceLock<Self>,
-        modules: Vec<SharedModule>,
-    ) -> BoxFuture<'_, Result<Self, StartRuntimeError>> {
+        plan: Plan,
+        mut parts: Parts,
+    ) -> BoxFuture<'static, Result<Self, StartRuntimeError>> {
         Box::pin(async move {
-            if parts.extension.is_none()
-                && (parts.config.app.is_some()
-                    || parts.config.cluster.is_some()
-                    || parts.config.observe.is_some())
-            {
-                tracing::warn!(target: "umbel::module", "the sections `app`, `cluster` and `observe` have no effect: only an `App` reads them");
+            let system = parts.system;
+            if let Some(drain) = parts.http.config.as_ref().and_then(|http| http.drain) {
+                parts.options.drain = drain;
             }
-            let owns_system = parts.system.is_none();
-            let system = parts.system.unwrap_or_else(|| System::new(parts.name.as_str()));
             // With a directory or modules elsewhere, there may be services that are unknown here.
             let is_on_a_node = parts.directory.is_some();
-            let knows_all = parts.directory.is_none() && parts.elsewhere.is_empty();
+            let knows_all = parts.directory.is_none() && plan.elsewhere.is_empty();
             let mut services =
-                ServiceManager::builder(&system).config(parts.config.services.clone());
+                ServiceManager::builder(&system).config(plan.config.services.clone());
             if let Some(directory) = parts.directory {
                 services = services.directory(directory);
             }
@@ -63,25 +61,25 @@ impl Runtime {
             let resources = Arc::new(Resources {
                 services: services.build(),
                 bus: RuntimeBus::new(bus, &system),
-                holds_routes: Arc::new(AtomicBool::new(parts.extension.is_some())),
-                extension: parts.extension,
+                holds_routes: Arc::new(AtomicBool::new(true)),
+                app: parts.app,
                 losses: Losses::default(),
                 system,
-                settings: Settings::new(parts.config),
+                settings: Settings::new(plan.config),
                 options: parts.options,
                 offers: Arc::default(),
                 #[cfg(feature = "database")]
-                database: OnceLock::new(),
+                database: parts.database,
             });
             let shared = Arc::new(Shared {
                 name: parts.name,
                 table: ModuleTable::new(resources.offers.clone()),
                 resources,
-                elsewhere: parts.elsewhere,
+                elsewhere: plan.elsewhere,
                 is_on_a_node,
-                known: Mutex::new(parts.factories),
+                known: Mutex::new(plan.factories),
                 #[cfg(feature = "database")]
-                with_migrations: Mutex::new(parts.with_migrations),
+                with_migrations: Mutex::new(plan.with_migrations),
                 generations: Mutex::default(),
                 supervisor,
                 changing: tokio::sync::Mutex::default(),
@@ -89,39 +87,25 @@ impl Runtime {
                 is_started: AtomicBool::new(false),
                 stopping: watch::Sender::new(None),
                 ended: watch::Sender::new(None),
-                owns_system,
-                #[cfg(feature = "database")]
-                owns_database: parts.database.open.is_none(),
                 http: Http::new(&parts.http),
-                http_parts: parts.http.clone(),
+                http_parts: parts.http,
             });
             shared.resources.system.publish_view("modules", Arc::<Shared>::downgrade(&shared));
             shared.resources.system.add_staged(Arc::<Shared>::downgrade(&shared));
             shared.spawn_clean_up();
-            handle.get_or_init(|| Self::new(shared.clone()));
+            // The modules can use `App::runtime` from their `on_register` on.
+            if let Some(app) = shared.resources.app() {
+                app.0.runtime.get_or_init(|| Self::new(shared.clone()));
+            }
             let mut starting = StartGuard::new(Self::new(shared.clone()));
-            // Start the server before the modules, so that `/readyz` already answers "not ready". Start it before
-            // the database, because a port that is in use would otherwise leave a new database file behind.
-            if let Err(why) = shared.serve(parts.http).await {
+            // Start the server before the modules, so that `/readyz` already answers "not ready".
+            if let Some(config) = &shared.http_parts.config
+                && let Err(why) = shared.serve(config).await
+            {
                 starting.roll_back().await;
                 return Err(why);
             }
-            #[cfg(feature = "database")]
-            match parts.database.open().await {
-                Ok(Some(database)) => {
-                    shared
-                        .resources
-                        .database
-                        .set(database)
-                        .expect("the database is opened only once");
-                }
-                Ok(None) => {}
-                Err(why) => {
-                    starting.roll_back().await;
-                    return Err(why.into());
-                }
-            }
-            if let Err(why) = shared.load_all(modules).await {
+            if let Err(why) = shared.load_all(plan.modules).await {
                 starting.roll_back().await;
                 return Err(why.into());
             }
@@ -140,28 +124,35 @@ impl Runtime {
         })
     }
 
-    /// Registers these modules in a runtime that has none, and drops them again.
-    pub(crate) fn register_only(
-        &self,
-        modules: Vec<(String, SharedModule)>,
-    ) -> Result<(), LoadError> {
-        let table = &self.shared.table;
+    /// Starts a runtime without servers, and calls `on_register` of each module. Loads none of them.
+    #[cfg(feature = "durable")]
+    pub(crate) async fn register_only(
+        mut plan: Plan,
+        mut parts: Parts,
+    ) -> Result<(), StartRuntimeError> {
+        let modules = std::mem::take(&mut plan.modules);
+        parts.http = super::HttpParts::default();
+        let runtime = Self::start(plan, parts).await?;
+        let table = &runtime.shared.table;
         // A module can read the offers of those in the table.
         let outcome = modules.into_iter().try_for_each(|(name, module)| {
-            table.push(&Loaded::new(name, self.shared.prepare(module, 1, None)?));
-            Ok(())
+            table.push(&Loaded::new(name, runtime.shared.prepare(module, 1, None)?));
+            Ok::<_, LoadError>(())
         });
         table.clear();
-        outcome
+        Ok(outcome?)
     }
 }
 
 impl Shared {
     /// Loads the first modules in this order, and then begins their stored work.
-    async fn load_all(self: &Arc<Self>, modules: Vec<SharedModule>) -> Result<(), LoadError> {
+    async fn load_all(
+        self: &Arc<Self>,
+        modules: Vec<(String, SharedModule)>,
+    ) -> Result<(), LoadError> {
         let mut failed = Vec::new();
-        for module in modules {
-            let (name, loading) = (module.name().to_owned(), self.clone());
+        for (name, module) in modules {
+            let loading = self.clone();
             let is_optional = module.is_optional();
             let loaded = self.change(&name, async move { loading.load(module).await }).await;
             match loaded.unwrap_or(Err(LoadError::Stopped)) {

@@ -1,9 +1,11 @@
 //! Replaces modules during use.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::supervision::Intensity;
-use umbel_app::modules::{Dependents, Runtime, RuntimeOptions, StartRuntimeError};
+use umbel_app::__private::{Factory, Parts, Plan, StartRuntimeError, start_runtime};
+use umbel_app::modules::{Dependents, Runtime, RuntimeConfig, RuntimeOptions};
 use umbel_bridges::services::ClusterDirectory;
 use umbel_services::ServiceHost;
 
@@ -40,14 +42,12 @@ impl Changer {
             module_intensity: Intensity { restarts: 1000, period: second },
             ..RuntimeOptions::default()
         };
-        let runtime = Runtime::builder(office.name())
-            .system(node.system())
-            .directory(ClusterDirectory::new(node))
-            .options(options)
-            .module(department(office, LEDGER, None))
-            .module(department(office, ORDERS, None))
-            .start()
-            .await?;
+        let mut parts = Parts::new(office.name(), node.system());
+        parts.directory = Some(Arc::new(ClusterDirectory::new(node)));
+        parts.options = options;
+        let modules = [LEDGER, ORDERS].map(|name| Factory::new(department(office, name, None)));
+        let plan = Plan::new(&modules, RuntimeConfig::default(), true);
+        let runtime = start_runtime(plan.expect("the modules fit together"), parts).await?;
         Ok(Self { office: office.clone(), runtime })
     }
 

@@ -429,7 +429,7 @@ async fn a_module_on_another_node_is_listed_and_reloaded() {
     }
 
     let pair = Pair::start().await;
-    let _runtime = umbel_app::modules::Runtime::builder("shop")
+    let _runtime = umbel_testkit::modules::BareRuntime::new("shop")
         .system(pair.b.system())
         .module(|| Catalog)
         .start()

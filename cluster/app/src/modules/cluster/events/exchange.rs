@@ -20,7 +20,7 @@ use umbel_actors::{Message, Overflow};
 use umbel_cluster::{ClusterSubscription, ClusterTopic, Node, TopicError};
 
 use super::queue::Queue;
-use crate::modules::LocalEvents;
+use crate::modules::events::LocalEvents;
 
 /// Maximum time for which a node delays its answer while it has no room.
 const ANSWER_WITHIN: Duration = Duration::from_millis(250);

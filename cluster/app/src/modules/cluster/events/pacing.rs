@@ -20,7 +20,8 @@ use umbel_cluster::{ClusterTopic, Node, TopicError};
 
 use super::exchange::{Answer, Exchange, Room, signals};
 use super::queue::RESERVE;
-use crate::modules::{EventError, LocalEvents, Occurrence, PUBLISH_WITHIN};
+use crate::modules::activity::Activity;
+use crate::modules::events::{EventError, LocalEvents, Occurrence, PUBLISH_WITHIN};
 
 /// Maximum number of events between two questions. With [`PUBLISHERS_MAX`], it fits into the reserve
 /// of a handler that subscribes in between.
@@ -116,7 +117,7 @@ impl Pacing {
         let mut permit = window.publishers.try_acquire().ok();
         // Handlers are few, and the search for a deadlock would not see them wait here.
         if permit.is_none()
-            && LocalEvents::handled_topic().is_none()
+            && Activity::handled_topic().is_none()
             && !to.subscribed_nodes().is_empty()
         {
             codec::encode_message(&event, &mut Vec::new(), self.message_bytes_max)
@@ -210,7 +211,7 @@ impl Pacing {
             }
             room => room,
         };
-        match (room, LocalEvents::handled_topic()) {
+        match (room, Activity::handled_topic()) {
             (Room::Circle, Some(handled)) if first.is_dropping => {
                 Err(EventError::Circle { topic: topic.to_owned(), handled: handled.to_owned() })
             }
@@ -229,7 +230,7 @@ impl Pacing {
     /// Waits until a node has room, or the wait would be a deadlock.
     async fn until_room(&self, node: &str, topic: &str) -> Room {
         let local = &self.exchange.local;
-        let handled = LocalEvents::handled_topic();
+        let handled = Activity::handled_topic();
         let _waiting = match handled.map(|handled| local.record_wait(handled, topic)) {
             Some(None) => return Room::Circle,
             waiting => waiting,

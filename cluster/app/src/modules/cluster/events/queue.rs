@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use umbel_actors::TraceContext;
 
-use crate::modules::{EventOptions, Occurrence, WhenFull};
+use crate::modules::events::{EventOptions, Occurrence, WhenFull};
 
 /// The number of a node's events that are kept beyond the capacity. They were sent before their
 /// publishers learned that the queue is full, or by publishers that could not wait.

@@ -32,8 +32,6 @@ pub(super) async fn unless_cut_off(
 ) -> Response {
     let (phases, drain) = (context.phases(), context.options().drain);
     let is_get = request.method() == Method::GET;
-    // Programs on a plain runtime rely on all of `drain` for their streams.
-    let may_end = is_get && context.resources().extension.is_some();
     let mut response = tokio::select! {
         biased;
         response = Activity::Instance(phases.clone()).run(next.run(request)) => response,
@@ -63,7 +61,7 @@ pub(super) async fn unless_cut_off(
     // A client repeats a GET when its events end. The events of a POST, such as a model's answer, are
     // one result, which must not look complete if it is not.
     let kind = response.headers().get(header::CONTENT_TYPE);
-    let is_feed = may_end && kind.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
+    let is_feed = is_get && kind.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
     let phases = phases.clone();
     let end = if is_feed { after_grace(phases, drain) } else { cut_off(phases) };
     response.map(|body| Body::new(AbortableBody { body, end: end.fuse(), is_feed }))

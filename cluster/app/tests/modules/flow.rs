@@ -10,15 +10,16 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use umbel_actors::{Message, Overflow, System, TraceContext, Traces};
-use umbel_app::modules::cluster::OnNode;
+use umbel_app::__private::Occurrence;
 use umbel_app::modules::{
-    Event, EventError, EventOptions, Failure, Module, ModuleContext, Occurrence, PUBLISH_WITHIN,
-    Payload, Registration, Runtime, WhenFull,
+    Event, EventError, EventOptions, Failure, Module, ModuleContext, PUBLISH_WITHIN, Registration,
+    Runtime, WhenFull,
 };
 use umbel_cluster::transport::MemoryNetwork;
 use umbel_cluster::{Identity, Node, NodeBuilder};
+use umbel_services::Payload;
 use umbel_testkit::modules::fragile::fail_at;
-use umbel_testkit::modules::{Ask, Log, TestModule};
+use umbel_testkit::modules::{Ask, BareRuntime, Log, TestModule};
 
 const SOON: Duration = Duration::from_secs(600);
 const MOMENT: Duration = Duration::from_millis(1);
@@ -109,7 +110,7 @@ impl Handling {
 
     /// Starts a runtime with this module, and waits until the other nodes know its handler.
     async fn start(&self, node: &Node) -> Runtime {
-        let runtime = Runtime::builder("shop").node(node).module(self.factory()).start().await;
+        let runtime = BareRuntime::new("shop").node(node).module(self.factory()).start().await;
         let later = node.topic::<Occurrence>("later").unwrap().subscribe().unwrap();
         assert!(later.wait_until_known(SOON).await);
         runtime.unwrap()
@@ -144,7 +145,7 @@ async fn nodes<const N: usize>() -> [Node; N] {
 }
 
 async fn empty(node: &Node) -> Runtime {
-    Runtime::builder("publisher").node(node).start().await.unwrap()
+    BareRuntime::new("publisher").node(node).start().await.unwrap()
 }
 
 /// Publishes events, none of which may wait until its deadline.
@@ -183,7 +184,7 @@ async fn thousands_of_concurrent_publishers_lose_no_event() {
 async fn a_handler_with_a_full_queue_can_call_the_node_of_its_publisher() {
     let [a, b] = nodes().await;
     let catalog = || TestModule::new("catalog", &[], &Log::default());
-    let publisher = Runtime::builder("shop").node(&a).module(catalog).start().await.unwrap();
+    let publisher = BareRuntime::new("shop").node(&a).module(catalog).start().await.unwrap();
     let handler = Handling::new::<0, _>(small(), |_, context| async move {
         sleep(Duration::from_secs(3)).await;
         context.services().call("catalog", Ask).await.unwrap();
@@ -296,7 +297,7 @@ async fn a_later_module_gets_the_events_of_the_start_once_and_reports_those_afte
     let [node] = nodes().await;
     let first = Handling { announces: 100, ..Handling::slow::<1>() };
     let later = Handling::slow::<0>();
-    let runtime = Runtime::builder("shop").node(&node).module(first.factory());
+    let runtime = BareRuntime::new("shop").node(&node).module(first.factory());
     let runtime = runtime.module(later.factory()).start().await.unwrap();
     runtime.events().publish(event::<0>(100)).await.unwrap();
     let report = format!("{:?}", node.leave(SOON).await);
@@ -307,7 +308,7 @@ async fn a_later_module_gets_the_events_of_the_start_once_and_reports_those_afte
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_waits_for_the_events_that_handlers_publish() {
     let (first, last) = (Handling::relay::<1, 0>(), Handling::slow::<0>());
-    let runtime = Runtime::builder("shop").module(first.factory()).module(last.factory());
+    let runtime = BareRuntime::new("shop").module(first.factory()).module(last.factory());
     let runtime = runtime.start().await.unwrap();
     burst::<1>(&runtime, 100).await;
     assert!(runtime.shutdown(SOON).await);
@@ -351,7 +352,7 @@ impl Module for Down {
 async fn an_optional_module_that_is_down_makes_no_publisher_wait() {
     let [a, b] = nodes().await;
     let (counter, mut starts) = watch::channel(0);
-    let running = Runtime::builder("shop").node(&b).module(move || Down(counter.clone()));
+    let running = BareRuntime::new("shop").node(&b).module(move || Down(counter.clone()));
     let running = running.start().await.unwrap();
     timeout(SOON, starts.wait_for(|starts| *starts > 2)).await.unwrap().unwrap();
     assert!(a.topic::<Occurrence>("zero").unwrap().wait_for_subscribers(1, SOON).await);
@@ -365,7 +366,7 @@ async fn an_optional_module_that_is_down_makes_no_publisher_wait() {
 async fn a_module_that_is_down_makes_a_shutdown_unclean_only_with_queued_events() {
     for queued in [1, 0] {
         let (counter, mut starts) = watch::channel(0);
-        let running = Runtime::builder("shop").module(move || Down(counter.clone()));
+        let running = BareRuntime::new("shop").module(move || Down(counter.clone()));
         let running = running.start().await.unwrap();
         timeout(SOON, starts.wait_for(|starts| *starts > 2)).await.unwrap().unwrap();
         burst::<0>(&running, queued).await;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use umbel_app::modules::cluster::{ClusterEvents, OnNode};
+use umbel_app::__private::{ClusterEvents, EventBus};
 use umbel_app::modules::{
-    Change, Dependents, Event, EventBus, EventOptions, Failure, Module, ModuleContext, ModuleState,
-    Registration, Runtime, RuntimeBuilder,
+    Change, Dependents, Event, EventOptions, Failure, Module, ModuleContext, ModuleState,
+    Registration, Runtime,
 };
 use umbel_cluster::transport::MemoryNetwork;
 use umbel_cluster::{Identity, Node};
@@ -17,7 +17,7 @@ use umbel_services::{
     CallContext, CallError, CallOptions, Executed, Handle, Methods, Service, ServiceHost,
 };
 use umbel_testkit::cluster::Cluster;
-use umbel_testkit::modules::{Ask, AskOther, Log, Placed, TestModule, until};
+use umbel_testkit::modules::{Ask, AskOther, BareRuntime, Log, Placed, TestModule, until};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -31,8 +31,8 @@ fn part(
 }
 
 /// Returns a runtime with the shop's modules, of which `elsewhere` runs on the other node.
-fn shop(node: &Node, log: &Log, elsewhere: &str) -> RuntimeBuilder {
-    Runtime::builder("shop")
+fn shop(node: &Node, log: &Log, elsewhere: &str) -> BareRuntime {
+    BareRuntime::new("shop")
         .node(node)
         .module(part("catalog", &[], log))
         .module(part("ordering", &["catalog"], log))
@@ -186,10 +186,10 @@ async fn on_its_own_node_every_event_of_a_burst_is_handled_exactly_once() {
     let node_a = cluster.node("a", None).await;
     let node_b = cluster.node("b", Some(&node_a)).await;
     let noted = handled.clone();
-    let shop = Runtime::builder("shop").node(&node_a).module(move || Slow(noted.clone()));
+    let shop = BareRuntime::new("shop").node(&node_a).module(move || Slow(noted.clone()));
     let (shop, other) = (
         shop.start().await.unwrap(),
-        Runtime::builder("other").node(&node_b).start().await.unwrap(),
+        BareRuntime::new("other").node(&node_b).start().await.unwrap(),
     );
     let mut heard = shop.events().subscribe::<Numbered>().unwrap();
     for number in 1..=4_000 {
@@ -303,7 +303,7 @@ async fn shut_down_under_calls(has_replica: bool) -> usize {
         async move { node.join((name != "a").then_some("a")).start().await.unwrap() }
     };
     let (a, b, c) = (node("a").await, node("b").await, node("c").await);
-    let on = |node| Runtime::builder("shop").node(node);
+    let on = |node| BareRuntime::new("shop").node(node);
     let _leaving = on(&a).module(|| Orders).module(|| Mail).start().await.unwrap();
     let front = on(&b).module(part("front", &[], &Log::default())).start().await.unwrap();
     let other = if has_replica { on(&c).module(|| Orders) } else { on(&c) };
