@@ -1,4 +1,13 @@
 //! The handle to all durable actors of one kind.
+//!
+//! The folder has its further methods: for events, dead letters and pauses, and for the inspection and check of
+//! stored rows.
+
+pub(crate) mod check;
+pub(crate) mod dead;
+pub(crate) mod events;
+pub(crate) mod inspection;
+pub(crate) mod pauses;
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -7,13 +16,14 @@ use std::time::Duration;
 
 use umbel_actors::methods::Interface;
 
+use crate::DurableError;
 use crate::client::{Client, Draft};
+use crate::data::json;
+use crate::data::limits::REQUEST_DEADLINE;
 use crate::durable::Durable;
 use crate::durable::answer::decode_answer;
 use crate::durable::methods::Implements;
 use crate::durable::reference::Reference;
-use crate::limits::REQUEST_DEADLINE;
-use crate::{DurableError, json};
 
 /// The handle to all durable actors of the kind `A`, wherever they run. Cheap to clone.
 ///

@@ -17,14 +17,14 @@ use umbel_actors::live::{Position, Start};
 
 use self::losses::Losses;
 use crate::DurableError::{self, Invalid, Unavailable, Unknown};
+use crate::data::json;
+use crate::data::limits;
 use crate::feeds::Untyped;
-use crate::home::Holder;
-use crate::inbox::Inbox;
-use crate::json;
-use crate::limits;
-use crate::probe::{Safeguard, Step};
-use crate::request::{Caller, Outcome, Request, Scope, margin};
-use crate::shared::Shared;
+use crate::node::home::Holder;
+use crate::node::shared::Shared;
+use crate::requests::inbox::Inbox;
+use crate::requests::request::{Caller, Outcome, Request, Scope, margin};
+use crate::store::probe::{Safeguard, Step};
 use crate::store::shard_of;
 
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(5), Duration::from_millis(250));

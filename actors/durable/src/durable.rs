@@ -1,10 +1,14 @@
 //! The trait of durable actors, and the failure of a turn.
+//!
+//! The folder has all that the author of an actor uses: its methods, its turn, its answers, and a turn for tests.
 
 pub(crate) mod answer;
+mod catch_up;
 pub(crate) mod letter;
 pub(crate) mod methods;
 pub(crate) mod reference;
 pub(crate) mod state;
+pub(crate) mod test_turn;
 pub(crate) mod turn;
 
 use std::error::Error;
@@ -19,7 +23,7 @@ use umbel_actors::supervision::__private::with_causes;
 
 use self::methods::EventType;
 use self::turn::Turn;
-use crate::limits::reason;
+use crate::data::limits::reason;
 
 /// An actor with a key, whose state is in a database. It begins as its `Default`.
 ///

@@ -4,9 +4,12 @@
 //! a hint after each commit. The `monitor` of a kind makes up for the hints that a link or a holder has not delivered.
 //!
 //! **Invariant:** a reader takes an event only as the successor of its last one. So a lost hint can only delay it.
+//!
+//! The folder also has the `hints` by which a holder notifies these readers.
 
 mod announcer;
 mod end;
+pub(crate) mod hints;
 mod mark;
 mod monitor;
 mod reader;
@@ -29,11 +32,11 @@ use umbel_actors::__private::rendezvous::place;
 
 pub(crate) use self::announcer::Announcer;
 pub(crate) use self::end::End;
+use self::hints::Hint;
 pub(crate) use self::reader::Untyped;
 pub(crate) use self::source::Source;
 use self::tail::Tail;
-use crate::hints::Hint;
-use crate::inbox::Inbox;
+use crate::requests::inbox::Inbox;
 use crate::store::shard_of;
 
 /// Maximum time for which a call waits for the start of a feed.

@@ -50,57 +50,48 @@
 //! - Umbel's stores read a key's events from one snapshot, together with the head and the floor of its shard.
 //! - The engine decides by no text of an error. A fact about mail has a field in [`store::Mail`] or in its `meta`.
 
+// The map. Each module imports only those above it.
+//
+// options   the options of a kind
+// data      rows, their JSON, and their bounds
+// requests  a request, its ids, and the inbox of a kind
+// store     the interface of a database, the store in memory, and the probes of a simulation
+// engine    the decisions of a holder: which turn starts, what is read, what is committed
+// feeds     the readers of one actor's events
+// node      the state, the health and the home that all kinds on a node share
+// client    the caller's end of a request
+// durable   the trait of an actor, and its turn
+// actors    the handle to a kind: calls, events, dead letters, pauses and inspection
+// runtime   the tasks that start kinds, drive the engine and run turns
+// sql       the store on SQLite and PostgreSQL; its `migrate` has the readers of old rows
+
 mod actors;
-mod buffered;
-mod catch_up;
-mod check;
 mod client;
-mod dead;
+mod data;
 mod durable;
-mod durables;
 mod engine;
-mod events;
 mod feeds;
-mod health;
-mod hints;
-mod home;
-mod host;
-mod hot;
-mod ids;
-mod inbox;
-mod inspection;
-mod isolation;
-mod json;
-mod kinds;
-mod limits;
+mod node;
 mod options;
-mod pauses;
-mod probe;
-mod publication;
-mod recent;
-mod releases;
-mod request;
-mod rows;
-mod runner;
-mod shared;
+mod requests;
+mod runtime;
 #[cfg(feature = "sql")]
 pub mod sql;
-mod stage;
 pub mod store;
-mod survey;
-mod tells;
-mod test_turn;
-mod uses;
-mod variants;
-mod when;
-mod worker;
 
 pub use serde_json;
 pub use umbel_actors::methods::DurableError;
 
 pub use self::actors::Actors;
-pub use self::check::Checked;
-pub use self::dead::DeadLetter;
+pub use self::actors::check::Checked;
+pub use self::actors::dead::DeadLetter;
+pub use self::actors::events::{Cursor, Event, EventsError, Page};
+pub use self::actors::inspection::{Inspection, StoredMessage};
+pub use self::actors::pauses::Keys;
+pub use self::data::limits::{
+    KEY_BYTES_MAX, REQUEST_DEADLINE, TURN_BYTES_MAX, TURN_ITEMS_MAX, VALUE_BYTES_MAX,
+};
+pub use self::data::when::When;
 #[doc(hidden)]
 pub use self::durable::answer::answer_by;
 pub use self::durable::answer::{Answerer, Json, answer};
@@ -110,36 +101,29 @@ pub use self::durable::methods::{DurableDispatch, EventType};
 pub use self::durable::methods::{DurableInterface, DurableMethods, Implements};
 #[doc(hidden)]
 pub use self::durable::reference::events_by;
+pub use self::durable::test_turn::TestTurn;
 pub use self::durable::turn::Turn;
 pub use self::durable::{Durable, Failure};
-pub use self::durables::Durables;
-pub use self::events::{Cursor, Event, EventsError, Page};
-pub use self::home::{Home, StartError};
-pub use self::inspection::{Inspection, StoredMessage};
-pub use self::limits::{
-    KEY_BYTES_MAX, REQUEST_DEADLINE, TURN_BYTES_MAX, TURN_ITEMS_MAX, VALUE_BYTES_MAX,
-};
+pub use self::node::home::{Home, StartError};
 pub use self::options::{Failover, Options};
-pub use self::pauses::Keys;
+pub use self::runtime::durables::Durables;
 #[doc(no_inline)]
 pub use self::store::{MemoryStore, Store, StoreError, Which};
-pub use self::test_turn::TestTurn;
-pub use self::when::When;
 
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::events::{oldest_events, seen_events};
-    pub use crate::hints::{Hint, HintTopics, NewEvents, Received};
-    pub use crate::home::{Cluster, Holder};
-    pub use crate::inbox::{Inbox, Tenure};
-    pub use crate::json::encode_message;
-    pub use crate::kinds::OwnedKind;
-    pub use crate::limits::reason;
-    pub use crate::probe::{
+    pub use crate::actors::events::{oldest_events, seen_events};
+    pub use crate::data::json::encode_message;
+    pub use crate::data::limits::reason;
+    pub use crate::engine::publication::Publication;
+    pub use crate::feeds::hints::{Hint, HintTopics, NewEvents, Received};
+    pub use crate::node::home::{Cluster, Holder};
+    pub use crate::requests::inbox::{Inbox, Tenure};
+    pub use crate::requests::request::{Caller, Outcome, Request, Scope};
+    pub use crate::runtime::kinds::OwnedKind;
+    pub use crate::store::probe::{
         Cause, DatabaseProbe, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
     };
-    pub use crate::publication::Publication;
-    pub use crate::request::{Caller, Outcome, Request, Scope};
     pub use crate::store::queues::{Queued, start_of};
 }

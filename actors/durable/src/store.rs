@@ -15,6 +15,7 @@ mod commit;
 mod key_events;
 mod lookup;
 mod memory;
+pub(crate) mod probe;
 pub(crate) mod queues;
 mod read;
 
@@ -32,10 +33,10 @@ pub use self::commit::{Commit, Committed, Fence, Forgotten, NewReceipt};
 pub use self::key_events::{KeyEvents, KeyRead};
 pub use self::lookup::Lookup;
 pub use self::memory::{MemoryStore, Tables};
+use self::probe::{FeedProbe, Probe};
 pub use self::queues::{ALL_KEYS, Crashes, Erase, Erased, Heads, Numbers, Part, Share};
 pub use self::read::{Mailbox, Read, Snapshot};
-use crate::probe::{FeedProbe, Probe};
-pub use crate::rows::{
+pub use crate::data::rows::{
     Backlog, Claimed, EventRow, EventRows, Followed, Listing, Mail, Meta, NEVER, Place, Posted,
     Receipt, SHARDS, State, Sweep, Waiting, Which, shard_of, shards,
 };

@@ -6,15 +6,15 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Client, PAUSES};
 use crate::DurableError::{self, Failed, IdReused, Unavailable, Unknown};
-use crate::ids;
-use crate::limits::{COMPARE_WITHIN, millis, reason};
+use crate::data::limits::{COMPARE_WITHIN, millis, reason};
+use crate::engine::uses::Uses;
 use crate::options::Options;
-use crate::probe::{Cause, Step};
-use crate::request::{BEHIND_TELLS, Outcome, Position, Request};
+use crate::requests::ids;
+use crate::requests::request::{BEHIND_TELLS, Outcome, Position, Request};
+use crate::store::probe::{Cause, Step};
 use crate::store::{
     Commit, Lookup, NEVER, NewReceipt, Posted, Read, Receipt, StoreError, shard_of,
 };
-use crate::uses::Uses;
 
 /// Time for the check of the store. A holder may appear meanwhile, and may reach the database.
 const CHECK_WITHIN: Duration = Duration::from_secs(2);

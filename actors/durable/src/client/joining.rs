@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Client, PAUSES};
 use crate::DurableError::{self, Failed, Unknown};
-use crate::ids;
-use crate::request::{Position, Request};
+use crate::requests::ids;
+use crate::requests::request::{Position, Request};
 use crate::store::{Listing, NEVER, Place, Read, Receipt, StoreError, Waiting, shard_of};
 
 /// One in so many reads of the answer also searches the dead letters.

@@ -2,8 +2,8 @@
 
 use super::Client;
 use crate::DurableError::Unknown;
-use crate::home::Holder;
-use crate::request::{Outcome, Request};
+use crate::node::home::Holder;
+use crate::requests::request::{Outcome, Request};
 
 /// The holders that have not answered the tries of one request.
 #[derive(Default)]

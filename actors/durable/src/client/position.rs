@@ -10,7 +10,7 @@ use umbel_actors::live::Position;
 use super::{Client, Draft, PAUSES};
 use crate::DurableError::{self, Unavailable};
 use crate::feeds::End;
-use crate::request::margin;
+use crate::requests::request::margin;
 
 const NEVER_QUIET: &str = "the holder reports no position, and the actor has not been without new events: \
                            upgrade that node, or check its database";

@@ -10,7 +10,8 @@ use umbel_actors::methods::{ErrorClass, Interface, Method, RemoteReturns, Respon
 
 use super::turn::Turn;
 use super::{Durable, Failure};
-use crate::{DurableError, json};
+use crate::DurableError;
+use crate::data::json;
 
 /// A value of any type, as JSON. It is the answer of a durable actor with methods.
 #[derive(Clone, Serialize, Deserialize)]

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use umbel_actors::Traces;
 
+use crate::DurableError;
+use crate::data::json;
+use crate::data::limits;
 use crate::durable::Durable;
 use crate::store::{Mail, Posted};
-use crate::{DurableError, json, limits};
 
 /// A message for a durable actor, which [`Turn::send`](crate::Turn::send) and similar functions store.
 ///

@@ -16,10 +16,11 @@ use umbel_actors::methods::{Call, Error, Invocation, Method, Target};
 use super::answer::Answerer;
 use super::letter::Letter;
 use super::methods::DurableInterface;
+use crate::DurableError;
 use crate::client::{Client, Draft};
+use crate::data::json;
+use crate::data::limits::REQUEST_DEADLINE;
 use crate::feeds::Untyped;
-use crate::limits::REQUEST_DEADLINE;
-use crate::{DurableError, json};
 
 /// The route to one durable actor. In a turn it has no client, and only addresses letters.
 pub(crate) struct Reference {

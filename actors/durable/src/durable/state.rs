@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use super::{Durable, Failure};
-use crate::buffered::unmarked;
+use crate::data::buffered::unmarked;
+use crate::data::hot::Hot;
+use crate::data::json::{self, Decoded, StateType, Unknown};
 use crate::engine::{Change, Start};
-use crate::hot::Hot;
-use crate::json::{self, Decoded, StateType, Unknown};
 use crate::store::State;
 
 /// The state of an actor of any type.

@@ -13,18 +13,18 @@ use umbel_actors::__private::inspect::Label;
 use umbel_actors::System;
 use umbel_actors::methods::Interface;
 
-use crate::catch_up;
+use crate::data::json;
+use crate::data::limits::{self, TURN_BYTES_MAX, TURN_ITEMS_MAX};
+use crate::data::when::When;
+use crate::durable::catch_up;
 use crate::durable::letter::Letter;
 use crate::durable::methods::Implements;
 use crate::durable::reference::Reference;
 use crate::durable::{Durable, Failure};
+use crate::engine::publication::Publication;
 use crate::engine::{Effects, Start};
-use crate::json;
-use crate::limits::{self, TURN_BYTES_MAX, TURN_ITEMS_MAX};
 use crate::options::Options;
-use crate::publication::Publication;
 use crate::store::{Posted, Store};
-use crate::when::When;
 
 /// One turn of the durable actor `A`. All that a handler does through it commits with the state, or not at all.
 ///

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::Load;
-use crate::isolation::Permit;
-use crate::probe::Cause;
-use crate::request::{Caller, Request};
+use crate::engine::isolation::Permit;
+use crate::engine::uses::Uses;
+use crate::requests::request::{Caller, Request};
+use crate::store::probe::Cause;
 use crate::store::{Receipt, State, Waiting};
-use crate::uses::Uses;
 
 /// A row that the holder may not have read yet. The inner `None` means that the store has no such row.
 pub(super) type Known<T> = Option<Option<T>>;

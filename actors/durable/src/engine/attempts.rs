@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::Engine;
 use super::batch::Done;
-use crate::ids;
-use crate::limits::millis;
-use crate::probe::Safeguard;
+use crate::data::limits::millis;
+use crate::data::when::next_tick;
+use crate::requests::ids;
+use crate::store::probe::Safeguard;
 use crate::store::{Mail, Meta, NEVER, Posted};
-use crate::when::next_tick;
 
 /// Minimum time of a postponement. Another system may ask for a retry in no time, again and again.
 const DELAY_MIN: Duration = Duration::from_millis(100);

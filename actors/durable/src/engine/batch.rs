@@ -7,11 +7,11 @@ use super::Engine;
 use super::actor::Job;
 use super::ending::{Change, Effects};
 use super::shard_set::ShardSet;
-use crate::ids;
-use crate::limits::millis;
-use crate::probe::Safeguard;
-use crate::publication::Publication;
-use crate::request::Outcome;
+use crate::data::limits::millis;
+use crate::engine::publication::Publication;
+use crate::requests::ids;
+use crate::requests::request::Outcome;
+use crate::store::probe::Safeguard;
 use crate::store::{
     Commit, EventRow, Forgotten, Mail, NewReceipt, Overlap, Posted, Receipt, shard_of,
 };

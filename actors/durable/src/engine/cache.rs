@@ -5,7 +5,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use super::actor::Known;
-use crate::hot::HotStates;
+use crate::data::hot::HotStates;
 use crate::store::State;
 
 /// The memory of an entry beside its key and its text.

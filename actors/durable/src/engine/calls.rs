@@ -13,9 +13,9 @@ use super::locks::can_leave_out;
 use super::shard::MOVING;
 use super::{Engine, Note, Output};
 use crate::DurableError::{Failed, NotUnique, Unknown, Unreadable};
-use crate::limits::{LARGE_STATE_BYTES, reason};
-use crate::probe::{Safeguard, Step};
-use crate::request::Outcome;
+use crate::data::limits::{LARGE_STATE_BYTES, reason};
+use crate::requests::request::Outcome;
+use crate::store::probe::{Safeguard, Step};
 use crate::store::queues::{Erase, Part};
 use crate::store::{Commit, Fence, NEVER, Posted, StoreError, shard_of, shards};
 

@@ -7,7 +7,7 @@ use super::actor::Job;
 use super::cache::Cache;
 use super::rate::Rate;
 use crate::options::Options;
-use crate::request::Outcome;
+use crate::requests::request::Outcome;
 use crate::store::{Waiting, shards};
 
 impl Engine {

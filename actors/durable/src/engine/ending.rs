@@ -10,9 +10,9 @@ use super::actor::Job;
 use super::batch::Done;
 use super::{Engine, Note};
 use crate::DurableError::{self, IdReused};
-use crate::ids::{self, Salt};
-use crate::probe::{Safeguard, Step};
-use crate::request::{Outcome, Position};
+use crate::requests::ids::{self, Salt};
+use crate::requests::request::{Outcome, Position};
+use crate::store::probe::{Safeguard, Step};
 use crate::store::{Mail, NEVER, Overlap, Posted, Receipt, State, shard_of};
 
 /// The way in which a handler has ended.

@@ -10,7 +10,7 @@ use super::Engine;
 use super::actor::Job;
 use super::flights::{Call, Flight};
 use crate::DurableError::{self, Unknown};
-use crate::request::{Outcome, Scope};
+use crate::requests::request::{Outcome, Scope};
 use crate::store::queues::{Erase, Erased, Part};
 use crate::store::{StoreError, Which, shard_of};
 

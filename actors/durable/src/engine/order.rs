@@ -13,8 +13,8 @@ use std::sync::Arc;
 use super::Engine;
 use super::actor::Job;
 use super::shard_set::ShardSet;
-use crate::recent::Recent;
-use crate::request::Outcome;
+use crate::requests::recent::Recent;
+use crate::requests::request::Outcome;
 use crate::store::{Lookup, StoreError, shard_of};
 
 /// A holder's knowledge of the tells that asks may follow.

@@ -12,8 +12,8 @@ use std::time::Duration;
 use super::Engine;
 use super::batch::BATCH_TURNS_MAX;
 use super::flights::{Call, Flight};
-use crate::probe::Step;
 use crate::store::Overlap;
+use crate::store::probe::Step;
 
 /// Maximum number of main calls in progress.
 const MAIN_CALLS_MAX: usize = 4;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Engine;
 use super::flights::Call;
 use super::shard_set::ShardSet;
-use crate::probe::Safeguard;
+use crate::store::probe::Safeguard;
 
 /// Interval at which a holder reads its mail without a hint. This also shows a lost shard.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

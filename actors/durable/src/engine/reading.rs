@@ -9,8 +9,8 @@ use super::flights::{Call, Flight};
 use super::shard::MOVING;
 use super::shard_set::ShardSet;
 use super::{Engine, Load};
-use crate::probe::Safeguard;
-use crate::request::Outcome;
+use crate::requests::request::Outcome;
+use crate::store::probe::Safeguard;
 use crate::store::queues::{ALL_KEYS, Heads, Share, start_of};
 use crate::store::{Mailbox, Read, SHARDS, Waiting, shard_of, shards};
 

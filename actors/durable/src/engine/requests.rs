@@ -7,8 +7,8 @@ use tokio::time::Instant;
 use super::actor::{Asked, Job};
 use super::shard::MOVING;
 use super::{Engine, Output};
-use crate::probe::Step;
-use crate::request::{BEHIND_TELLS, Caller, Outcome, Request};
+use crate::requests::request::{BEHIND_TELLS, Caller, Outcome, Request};
+use crate::store::probe::Step;
 use crate::store::{shard_of, shards};
 
 /// Maximum number and length of the requests of one actor, so that a slow actor leaves room for the others.

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::actor::{Actor, Job};
 use super::{Engine, Note};
 use crate::DurableError::Unavailable;
-use crate::probe::{Safeguard, Step};
-use crate::request::Outcome;
+use crate::requests::request::Outcome;
+use crate::store::probe::{Safeguard, Step};
 use crate::store::{Claimed, Fence};
 
 /// The shortest pause before a fenced holder claims again. The longest is twice as long.

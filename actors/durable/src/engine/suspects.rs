@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Engine, Note};
-use crate::isolation::{ALONE, Permit};
-use crate::recent::Recent;
+use crate::engine::isolation::{ALONE, Permit};
+use crate::requests::recent::Recent;
 use crate::store::queues::Crashes;
 use crate::store::{Mail, Place, Waiting, shard_of};
 

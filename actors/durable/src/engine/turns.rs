@@ -7,11 +7,11 @@ use umbel_actors::TraceContext;
 
 use super::Engine;
 use super::actor::{Actor, Asked, Job};
-use crate::hot::HotStates;
-use crate::ids::Salt;
-use crate::isolation::ALONE;
-use crate::probe::{Safeguard, Step};
-use crate::request::Outcome;
+use crate::data::hot::HotStates;
+use crate::engine::isolation::ALONE;
+use crate::requests::ids::Salt;
+use crate::requests::request::Outcome;
+use crate::store::probe::{Safeguard, Step};
 use crate::store::{Mail, State, Waiting, shard_of};
 
 /// The length of the ended turns from which no further one starts until they are committed. Pure turns

@@ -13,7 +13,7 @@ use super::mark::id_of;
 use super::monitor::bits;
 use super::{Feeds, Subject, kind_topic};
 use crate::engine::{Call, Reply};
-use crate::hints::{EventId, Hint, HintTopics, NewEvents};
+use crate::feeds::hints::{EventId, Hint, HintTopics, NewEvents};
 use crate::store::queues::Part;
 use crate::store::{Commit, EventRow, shard_of};
 

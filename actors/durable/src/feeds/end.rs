@@ -9,7 +9,7 @@ use super::Feeds;
 use super::mark::{Mark, NUMBER_MAX};
 use super::monitor::OTHER_STORE;
 use super::source::{Attempt, Page, Query, counted, page};
-use crate::hints::EventId;
+use crate::feeds::hints::EventId;
 use crate::store::Store;
 
 const LAST_EVENT: Query = Query::Back { last: NUMBER_MAX, limit: 1 };

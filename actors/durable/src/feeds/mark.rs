@@ -9,7 +9,7 @@ use umbel_actors::__private::feeds::{format_position, parse_position};
 use umbel_actors::__private::rendezvous::{mixed, place};
 use umbel_actors::live::{FeedError, Position};
 
-use crate::hints::EventId;
+use crate::feeds::hints::EventId;
 use crate::store::EventRow;
 
 /// The highest number that a store takes.

@@ -13,8 +13,8 @@ use umbel_actors::live::FeedError;
 
 use super::source::counted;
 use super::{Feeds, Subject, kind_topic};
-use crate::hints::{Hint, Received};
-use crate::inbox::Inbox;
+use crate::feeds::hints::{Hint, Received};
+use crate::requests::inbox::Inbox;
 use crate::store::{EventRows, Read, SHARDS, StoreError, shards};
 
 const INTERVAL: Duration = Duration::from_millis(500);

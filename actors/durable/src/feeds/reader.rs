@@ -21,9 +21,9 @@ use super::ring::{Next, Through};
 use super::source::{EVENTS_MAX, Page, Query};
 use super::tail::Anchor;
 use super::{Feeds, Subject, TailGuard};
-use crate::inbox::Inbox;
-use crate::limits::{self, duration, reason};
-use crate::probe::{FeedProbe, Origin, observed};
+use crate::data::limits::{self, duration, reason};
+use crate::requests::inbox::Inbox;
+use crate::store::probe::{FeedProbe, Origin, observed};
 
 /// Age below which an undecodable event may come from an upgrade that is still under way.
 const RECENT: Duration = Duration::from_secs(600);

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::mark::{Entry, Mark};
 use super::source::{BYTES_MAX, EVENTS_MAX, Page};
-use crate::hints::{EventId, NewEvents};
+use crate::feeds::hints::{EventId, NewEvents};
 use crate::store::{EventRow, shard_of};
 
 /// The final [`Mark::through`] of the readers that wait at the end of a ring. It is set when that end moves, so idle

@@ -15,8 +15,8 @@ use umbel_actors::live::FeedError;
 use umbel_actors::{Backoff, System};
 
 use super::mark::{Absence, Entry, Mark, NUMBER_MAX};
-use crate::hints::{HintTopics, Received};
-use crate::probe::Safeguard;
+use crate::feeds::hints::{HintTopics, Received};
+use crate::store::probe::Safeguard;
 use crate::store::{KeyEvents, KeyRead, Store, StoreError, shard_of};
 
 /// The bounds of a page and of a ring. A page can always have two events, and a ring one.

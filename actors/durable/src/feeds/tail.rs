@@ -16,8 +16,8 @@ use super::Subject;
 use super::mark::Mark;
 use super::ring::Ring;
 use super::source::{Attempt, Page, Query, Source};
-use crate::hints::{Hint, NewEvents, Received};
-use crate::probe::Safeguard;
+use crate::feeds::hints::{Hint, NewEvents, Received};
+use crate::store::probe::Safeguard;
 
 /// Maximum number of hints that wait for the end of a read.
 const DEFERRED_MAX: usize = 32;

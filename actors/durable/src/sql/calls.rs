@@ -6,13 +6,13 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use umbel_actors::Traces;
 
-use crate::__private::FeedProbe;
 use crate::sql::postgres::Access;
 use crate::sql::rows::{self, Row};
 use crate::sql::sqlite::{self, statements};
 use crate::sql::statement::{Argument, Sql};
 use crate::sql::store::SqlStore;
 use crate::sql::{arguments, error, queues};
+use crate::store::probe::FeedProbe;
 use crate::store::{
     Backlog, Claimed, Commit, Committed, Crashes, Deployment, Erase, Erased, EventRows, Followed,
     Heads, KeyEvents, KeyRead, LIST_BYTES, Listing, Lookup, Numbers, Overlap, Read, SHARDS, Share,

@@ -18,7 +18,8 @@ use umbel_derive::DebugAsDisplay;
 
 use self::place::EventPlace;
 use self::target::{Native, Target};
-use crate::__private::{oldest_events, reason};
+use crate::actors::events::oldest_events;
+use crate::data::limits::reason;
 use crate::sql::error;
 use crate::sql::statement::{Argument, Sql};
 use crate::sql::store::SqlStore;

@@ -12,7 +12,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use self::statements as sql;
-use crate::__private::{Publication, seen_events};
+use crate::actors::events::seen_events;
+use crate::engine::publication::Publication;
 use crate::sql::rows::Row;
 use crate::sql::statement::{Argument, Sql};
 use crate::sql::store::SqlStore;

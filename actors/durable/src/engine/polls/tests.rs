@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
+use crate::engine::isolation::Isolation;
 use crate::engine::{Call, Engine, Now, Profile};
-use crate::isolation::Isolation;
 use crate::options::Options;
 use crate::store::Read;
 

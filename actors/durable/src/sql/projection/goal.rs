@@ -1,6 +1,6 @@
 //! The events that a caller waits for, and a projection's standing towards them.
 
-use crate::__private::seen_events;
+use crate::actors::events::seen_events;
 use crate::store::SHARDS;
 use crate::{Cursor, Store, StoreError};
 

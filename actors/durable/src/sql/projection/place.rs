@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::__private::seen_events;
 use crate::Page;
+use crate::actors::events::seen_events;
 use crate::store::shard_of;
 
 /// The place of an event among those of its kind. Its text is `SHARD:NUMBER`.

@@ -1,7 +1,7 @@
 //! An operator's skip of the event at which a projection is stalled.
 
-use crate::__private::oldest_events;
 use crate::StoreError;
+use crate::actors::events::oldest_events;
 
 use super::goal::StoredCursor;
 use super::place::EventPlace;

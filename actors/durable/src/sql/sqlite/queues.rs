@@ -11,11 +11,11 @@ use umbel_database::sqlx::{self, AnyConnection};
 use super::list::{list, lists};
 use super::pool::Pool;
 use super::statements as sql;
-use crate::__private::{Queued, start_of};
 use crate::StoreError;
 use crate::sql::search::{Found, Search, Stop};
 use crate::sql::statement::Argument;
 use crate::sql::{error, rows};
+use crate::store::queues::{Queued, start_of};
 use crate::store::{ALL_KEYS, Share, shard_of};
 
 /// A shard, and the keys of its oldest timed mail and of its oldest plain mail.
