@@ -32,6 +32,7 @@
 //! | [`Options`] | concurrency, attempts and resources |
 //! | [`Durable`] | an actor with a message type of its own, and changes of the stored state |
 //! | [`store`] | the interface of a database |
+//! | `sql`, with the feature of that name | the store on SQLite and PostgreSQL |
 //!
 //! # Invariants
 //! Each kind has one worker on a node. The keys of a kind are divided into shards, and a worker *claims* a shard
@@ -113,15 +114,23 @@ pub use self::store::{MemoryStore, Store, StoreError, Which};
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::actors::events::{oldest_events, seen_events};
     pub use crate::data::json::encode_message;
-    pub use crate::data::limits::reason;
     pub use crate::engine::publication::Publication;
     pub use crate::feeds::hints::{Hint, HintTopics, NewEvents, Received};
     pub use crate::node::home::{Cluster, Holder};
     pub use crate::requests::inbox::{Inbox, Tenure};
     pub use crate::requests::request::{Caller, Outcome, Request, Scope};
     pub use crate::runtime::kinds::OwnedKind;
+    #[cfg(feature = "sql")]
+    pub use crate::sql::{
+        projection::follower::{Apply, Follower},
+        projection::goal::{Goal, Standing},
+        projection::place::EventPlace,
+        projection::skip::Skip,
+        publications::Publications,
+        retirement::{RetireError, Retirement},
+        subscription::Subscription,
+    };
     pub use crate::store::probe::{
         Cause, DatabaseProbe, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
     };

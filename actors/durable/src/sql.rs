@@ -29,31 +29,18 @@ mod migrate;
 mod native;
 mod pools;
 mod postgres;
-mod projection;
-mod publications;
+pub(crate) mod projection;
+pub(crate) mod publications;
 mod queues;
-mod retirement;
+pub(crate) mod retirement;
 mod rows;
 mod search;
 mod sqlite;
 mod statement;
 mod store;
-mod subscription;
+pub(crate) mod subscription;
 
 pub use self::copy::{Copied, CopyError, CopyOptions};
 pub use self::error::OpenStoreError;
 pub use self::projection::{ProjectError, Projected};
 pub use self::store::SqlStore;
-
-/// Items for Umbel's own crates. They can change in any release. The name differs from that in `umbel-durable`,
-/// because `umbel::durable` exports both crates.
-#[doc(hidden)]
-pub mod __private_sql {
-    pub use crate::sql::projection::follower::{Apply, Follower};
-    pub use crate::sql::projection::goal::{Goal, Standing};
-    pub use crate::sql::projection::place::EventPlace;
-    pub use crate::sql::projection::skip::Skip;
-    pub use crate::sql::publications::Publications;
-    pub use crate::sql::retirement::{RetireError, Retirement};
-    pub use crate::sql::subscription::Subscription;
-}

@@ -17,7 +17,7 @@ use umbel_actors::__private::stages::{Deadline, Stage, Staged};
 use umbel_actors::__private::task;
 use umbel_actors::System;
 use umbel_database::sqlx::AnyConnection;
-use umbel_durable::sql::__private_sql::{Apply, Follower};
+use umbel_durable::__private::{Apply, Follower};
 use umbel_durable::sql::{ProjectError, SqlStore};
 use umbel_durable::{self as durable, Durable, Page, StoreError};
 use umbel_services::Failure;

@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use umbel_durable::__private::Subscription;
 use umbel_durable::Options;
-use umbel_durable::sql::__private_sql::Subscription;
 use umbel_services::Failure;
 
 pub use self::delivery::Delivery;

@@ -200,7 +200,8 @@ impl Cursor {
 ///
 /// # Errors
 /// Returns an [`EventsError`].
-pub async fn oldest_events(
+#[cfg(feature = "sql")]
+pub(crate) async fn oldest_events(
     cursor: &Cursor,
     events: usize,
     store: &dyn Store,
@@ -229,8 +230,8 @@ pub async fn oldest_events(
 }
 
 /// Returns the number of the last event that a cursor has seen in each shard.
-#[must_use]
-pub fn seen_events(cursor: &Cursor) -> &[u64; SHARDS] {
+#[cfg(feature = "sql")]
+pub(crate) fn seen_events(cursor: &Cursor) -> &[u64; SHARDS] {
     &cursor.0
 }
 

@@ -67,7 +67,7 @@ fn bounded(what: &str, text: &str, bytes_max: usize) -> Result<Arc<str>, String>
 
 /// Returns the reason of a failure in a form that any database stores.
 #[must_use]
-pub fn reason(why: &str) -> String {
+pub(crate) fn reason(why: &str) -> String {
     let kept = &why[..why.floor_char_boundary(REASON_BYTES_MAX)];
     kept.replace('\0', "\\0") + if kept.len() < why.len() { "…" } else { "" }
 }

@@ -238,7 +238,6 @@ pub(crate) fn of_which(which: Which) -> [Argument; 2] {
     let ids = match which {
         Which::One(id) => [id, id],
         Which::All => [i64::MIN, i64::MAX],
-        _ => unreachable!("this crate is released with the one that defines the choices"),
     };
     ids.map(Argument::Number)
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use umbel::database::sqlx::{AnyConnection, AssertSqlSafe, Executor};
 use umbel::durable::store::{Sweep, shard_of};
 use umbel::durable::{Failure, Page, SqlStore, Store};
-use umbel_durable::sql::__private_sql::{Apply, Follower, Skip};
+use umbel_durable::__private::{Apply, Follower, Skip};
 
 use crate::account::{Account, Bank};
 use crate::site::Site;

@@ -11,7 +11,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use umbel_derive::DebugAsDisplay;
-use umbel_durable::sql::__private_sql::{Goal, Standing};
+use umbel_durable::__private::{Goal, Standing};
 use umbel_durable::{REQUEST_DEADLINE, StoreError};
 
 use crate::app::App;

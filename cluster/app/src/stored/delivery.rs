@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use umbel_actors::__private::rendezvous::place;
 use umbel_database::DatabaseKind;
 use umbel_database::sqlx::AnyConnection;
-use umbel_durable::sql::__private_sql::Subscription;
+use umbel_durable::__private::Subscription;
 use umbel_services::Failure;
 
 use crate::app::App;

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument, Span};
 use umbel_actors::System;
-use umbel_durable::sql::__private_sql::Subscription;
+use umbel_durable::__private::Subscription;
 use umbel_durable::{self as durable, Durable, Turn};
 use umbel_services::Failure;
 

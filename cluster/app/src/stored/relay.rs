@@ -10,7 +10,7 @@ use serde::de::IgnoredAny;
 use tokio::time::Instant;
 use umbel_actors::__private::rendezvous::place;
 use umbel_database::sqlx::AnyConnection;
-use umbel_durable::sql::__private_sql::{Apply, Subscription};
+use umbel_durable::__private::{Apply, Subscription};
 use umbel_durable::store::shard_of;
 use umbel_durable::{Failure, Page, StoreError};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use umbel_actors::__private::task;
 use umbel_actors::System;
+use umbel_durable::__private::Publications;
 use umbel_durable::StoreError;
-use umbel_durable::sql::__private_sql::Publications;
 
 use crate::app::App;
 

@@ -6,11 +6,11 @@ use umbel::App;
 use umbel::app::{AppBuilder, CaughtUpError};
 use umbel::database::Migration;
 use umbel::database::sqlx::{self, AnyConnection};
-use umbel::durable::__private_sql::Skip;
 use umbel::durable::store::shard_of;
 use umbel::durable::{Failure, Page, Turn};
 use umbel::http::Problem;
 use umbel::modules::{Module, ModuleContext, RuntimeOptions};
+use umbel_durable::__private::Skip;
 use umbel_testkit::postgres::Server;
 use umbel_testkit::until;
 

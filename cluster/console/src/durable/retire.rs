@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use umbel_cluster::observe::text::{clean, count};
-use umbel_durable::sql::__private_sql::{RetireError, Retirement};
+use umbel_durable::__private::{RetireError, Retirement};
 use umbel_durable::sql::SqlStore;
 
 use super::{confirm, open};

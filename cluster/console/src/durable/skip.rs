@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use umbel_cluster::observe::text::clean;
-use umbel_durable::sql::__private_sql::{EventPlace, Skip};
+use umbel_durable::__private::{EventPlace, Skip};
 use umbel_durable::sql::SqlStore;
 
 use super::{confirm, open};

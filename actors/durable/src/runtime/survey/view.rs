@@ -1,4 +1,4 @@
-//! The requests of a node's observer. `umbel-observe` has their other end, and checks the permissions.
+//! The requests of a node's observer. `umbel_cluster::observe` has their other end, and checks the permissions.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
