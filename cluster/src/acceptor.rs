@@ -12,7 +12,7 @@ use umbel_actors::{Address, TellError};
 use crate::context::NodeContext;
 use crate::coordinator::{Coordinate, Verdict, is_usual};
 use crate::greeting::{self, Admitted, Answer, GreetingError, Path};
-use crate::observe::__private::Mismatch;
+use crate::observe::observed::Mismatch;
 use crate::protocol::{Hello, Lane, Refusal};
 use crate::task::spawn_owned;
 use crate::transport::{ByteStream, Connection, Incoming, Listener, TransportError};

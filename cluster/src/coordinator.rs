@@ -35,7 +35,7 @@ use crate::context::NodeContext;
 use crate::extension::{ExtendError, Registration};
 use crate::greeting::{Admitted, DialError, Dialled};
 use crate::lane::{BulkThread, ControlMessage};
-use crate::observe::__private::Peering;
+use crate::observe::observed::Peering;
 use crate::protocol::{
     Control, Endpoint, Hello, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers, PeersInput,
     PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,

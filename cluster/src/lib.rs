@@ -58,8 +58,9 @@
 //! The modules [`certs`], [`registry`], [`topics`] and [`transport`] group the names by subject. They
 //! also have the less common types of their subjects.
 //!
-//! The decisions of a node are made in [`crate::protocol`], which has no clock and no sockets. This
-//! crate carries them out.
+//! The decisions of a node are made in [`protocol`], which has no clock and no sockets. The other
+//! modules carry them out. [`observe`] answers operators about a node. With the feature `hosting`,
+//! the module of that name runs a node as a process under Kubernetes or systemd.
 //!
 //! # Guarantees
 //! Messages from one actor to another arrive in the order in which they were sent, each at most
@@ -128,7 +129,7 @@ pub use extension::{ExtendError, Extension, ExtensionHandle, PacketError};
 pub use lane::{OpenAsks, Unsent};
 pub use members::{MemberChange, MemberWatch};
 pub use node::Node;
-pub use observe::run_directories;
+pub use observation::run_directories;
 pub use registry::{
     ByKey, Candidate, Change, Changes, Discovery, HealthCheck, Instance, LeastLoaded, LocalFirst,
     Offer, Pick, RESOLVE_DEADLINE, Random, RegisterError, ResolveError, RoundRobin,
@@ -152,12 +153,11 @@ pub use transport::{
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::observe::__private::Lateness;
-
     pub use crate::builder::addresses::ways_to_meet;
     pub use crate::certs::secret::{SecretError, SecretRoots};
+    pub use crate::observe::observed::Lateness;
     pub use crate::owner::{Account, Owner, refusal, refuse};
-    pub use crate::runtimes::{RuntimeThread, Runtimes, run_on};
+    pub use crate::runtimes::{Runtimes, run_on};
     pub use crate::simulation::Simulation;
     pub use crate::topics::Tap;
 

@@ -16,7 +16,7 @@ use crate::context::NodeContext;
 use crate::coordinator::Coordinate;
 use crate::extension::{ExtensionName, PacketError};
 use crate::node::Node;
-use crate::observe::__private::{Lateness, NodeFacts, ObservedNode, Peering, RefusalReading};
+use crate::observe::observed::{Lateness, NodeFacts, ObservedNode, Peering, RefusalReading};
 use crate::observe::{Observe, Observer};
 use crate::protocol::{NodeId, Registry};
 
@@ -34,7 +34,7 @@ struct Observed {
 /// Returns the directories in which this user's nodes have their sockets, the preferred one first.
 #[must_use]
 pub fn run_directories() -> Vec<PathBuf> {
-    crate::observe::__private::run_directories(state_directory().ok())
+    crate::observe::options::run_directories(state_directory().ok())
 }
 
 /// Starts the observer, unless it is switched off. It ends with the coordinator.

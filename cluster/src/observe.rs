@@ -1,18 +1,18 @@
 //! The observer of an Umbel node. It answers three questions: is anything wrong, why, and what can
 //! an operator do?
 //!
-//! `umbel-cluster` starts an [`Observer`] in each node. It takes a sample once a second, keeps a
+//! Each node starts an [`Observer`]. It takes a sample once a second, keeps a
 //! short history, and answers [`Request`](schema::Request)s on a local socket, one JSON object a
 //! line. For each request it asks the observers of the linked nodes, and merges their answers.
 //!
-//! No message of an application passes through this crate, except the stored mail and states of durable actors on
+//! No message of an application passes through an observer, except the stored mail and states of durable actors on
 //! a node that allows [`Permission::Messages`] or [`Permission::States`], and the calls of agents on one that allows
 //! [`Permission::Approvals`].
 //!
 //! # Invariants
 //! - The observer's memory and each answer have a fixed bound, and all viewers share one collection a second.
 //! - An ownership gives the observer plain readings, and records no metrics itself. Durable actors give it
-//!   readings through a `DurableView`, so neither crate imports the other.
+//!   readings through a `DurableView`, so neither package imports the other.
 
 mod actors;
 mod approvals;
@@ -27,11 +27,11 @@ mod links;
 mod local;
 mod members;
 mod meter;
-mod observed;
+pub(crate) mod observed;
 mod observer;
-mod options;
+pub(crate) mod options;
 mod ownership;
-mod path;
+pub(crate) mod path;
 mod process;
 mod rules;
 mod sample;
@@ -49,12 +49,7 @@ pub use options::{Observe, Permission};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::observe::change::Director;
-    pub use crate::observe::observed::{
-        Lateness, LinkReading, Mismatch, NodeFacts, ObservedNode, Peering, RefusalReading,
-    };
-    pub use crate::observe::options::run_directories;
     pub use crate::observe::ownership::{
         JournalReading, ObservedOwnership, OwnershipReading, RivalReading, Steering,
     };
-    pub use crate::observe::path::{PathReading, TcpReading};
 }

@@ -1,8 +1,8 @@
 //! The decisions of an Umbel cluster as pure state machines.
 //!
-//! This crate does no I/O: it opens no connections, reads no clock and generates no random numbers.
+//! This module does no I/O: it opens no connections, reads no clock and generates no random numbers.
 //! Each state machine takes inputs (events that happened) and returns outputs (actions to take),
-//! which `umbel-cluster` carries out. So every decision can be tested without a network, recorded
+//! which the node carries out. So every decision can be tested without a network, recorded
 //! in production and replayed, and simulated cheaply.
 //!
 //! | start here | for |
@@ -45,7 +45,7 @@
 //! - No message from a peer can make this code panic, hang or exceed its stated limits.
 //! - All iteration is ordered, so the same inputs give the same outputs, in the same order, on every
 //!   machine.
-//! - The manifest has no dependency that could provide I/O, a clock or random numbers.
+//! - This module imports nothing that could provide I/O, a clock or random numbers.
 //! - Only a node's own certificate proves a later incarnation of it. Any member can report that an
 //!   incarnation has ended.
 
@@ -63,12 +63,12 @@ mod replica;
 mod text;
 
 pub use control::{Control, Ended};
-pub use endpoint::{ENDPOINT_BYTES_MAX, Endpoint, EndpointError};
+pub use endpoint::{Endpoint, EndpointError};
 pub use handshake::{CodecId, Held, Hello, Lane, LinkId, Over, Terms, VersionRange, Welcome};
 pub use health::{Checkup, CheckupInput, CheckupOutput, Health, HealthConfig, HealthConfigError};
+pub(crate) use identity::CLOCKS_APART_MAX;
 pub use identity::{
-    CLOCKS_APART_MAX, ClusterName, Identity, IdentityError, Incarnation, NAME_BYTES_MAX, NodeId,
-    NodeName,
+    ClusterName, Identity, IdentityError, Incarnation, NAME_BYTES_MAX, NodeId, NodeName,
 };
 pub use interest::{InterestView, Topic, TopicView};
 pub use load::Load;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_actors::__private::LogThrottle;
 
-use crate::observe::__private::{Mismatch, RefusalReading};
+use crate::observe::observed::{Mismatch, RefusalReading};
 
 /// Minimum time between two log entries for the same cause.
 const PERIOD: Duration = Duration::from_secs(10);

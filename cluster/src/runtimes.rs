@@ -11,7 +11,7 @@ use tracing::Instrument;
 use umbel_actors::__private::task;
 use umbel_actors::System;
 
-pub use self::thread::RuntimeThread;
+pub(crate) use self::thread::RuntimeThread;
 use crate::node::Node;
 use crate::transport::Transport;
 

@@ -21,7 +21,7 @@ use self::lag::{INTERVAL, Lag, Sample};
 use crate::context::NodeContext;
 use crate::coordinator::Coordinate;
 use crate::node::Node;
-use crate::observe::__private::Lateness;
+use crate::observe::observed::Lateness;
 
 /// The name in logs and metrics for code that belongs to no actor.
 const OTHER_TASKS: &str = "other tasks";

@@ -24,7 +24,8 @@ use crate::lane::{
     Bulk, BulkThread, ControlEnd, ControlLane, ControlMessage, ControlReader, ControlSender,
     DataLane, LaneEnd,
 };
-use crate::observe::__private::{LinkReading, PathReading};
+use crate::observe::observed::LinkReading;
+use crate::observe::path::PathReading;
 use crate::peer::{Peer, PeerLink, WATCHES_MAX};
 use crate::protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 use crate::task::{spawn_owned, spawn_owned_on};

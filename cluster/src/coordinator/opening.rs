@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use crate::observe::__private::Mismatch;
+use crate::observe::observed::Mismatch;
 use crate::protocol::{
     Endpoint, Held, Lane, LinkEnd, LinkId, NodeId, NodeName, PeersInput, Reason, Refusal,
     RegistryInput,

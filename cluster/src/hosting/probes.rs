@@ -15,12 +15,13 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::__private::{Lateness, RuntimeThread};
 use crate::Node;
 use crate::hosting::error::HostError;
 use crate::hosting::http::{self, plain};
 use crate::hosting::readiness::Readiness;
 use crate::hosting::systemd::notify;
+use crate::observe::observed::Lateness;
+use crate::runtimes::RuntimeThread;
 
 /// Longest time between two checks of the readiness.
 const INTERVAL: Duration = Duration::from_millis(500);

@@ -75,16 +75,14 @@ impl Exchange {
 
 impl Observer {
     /// Returns the answer of a node without an observer, if the packet needs one.
-    #[doc(hidden)]
     #[must_use]
-    pub fn refusal(packet: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn refusal(packet: &[u8]) -> Option<Vec<u8>> {
         let (tag, number, _) = split(packet)?;
         (tag == QUESTION).then(|| refusal(number, "its observer is switched off"))
     }
 
     /// Receives a packet of another observer. Never blocks.
-    #[doc(hidden)]
-    pub fn heard(&self, from: &NodeId, packet: &[u8]) {
+    pub(crate) fn heard(&self, from: &NodeId, packet: &[u8]) {
         let Some((tag, number, body)) = split(packet) else { return };
         if tag == QUESTION
             && self.exchange.questions.try_send((from.clone(), number, body.to_vec())).is_err()

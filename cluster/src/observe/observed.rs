@@ -14,7 +14,7 @@ use crate::observe::path::PathReading;
 use crate::protocol::{Identity, Lane, NodeId, PeersConfig, PeersView, Profile, Registry};
 
 /// A node, as its observer needs it.
-pub trait ObservedNode: Send + Sync {
+pub(crate) trait ObservedNode: Send + Sync {
     /// Returns the peers, or `None` if the node is stopping.
     fn peering(&self) -> BoxFuture<'_, Option<Peering>>;
     /// Calls `read` while the registry is locked.
@@ -38,20 +38,20 @@ pub trait ObservedNode: Send + Sync {
 }
 
 /// The refused connections with one cause.
-pub struct RefusalReading {
+pub(crate) struct RefusalReading {
     /// The label of the cause in the log and in metrics.
-    pub cause: &'static str,
+    pub(crate) cause: &'static str,
     /// The difference between the two nodes.
-    pub mismatch: Mismatch,
+    pub(crate) mismatch: Mismatch,
     /// Number of refusals since the start.
-    pub total: u64,
+    pub(crate) total: u64,
     /// The text of a recent one.
-    pub text: String,
+    pub(crate) text: String,
 }
 
 /// A reason for refusals that lasts until an operator removes it.
 #[derive(Clone, Debug)]
-pub enum Mismatch {
+pub(crate) enum Mismatch {
     /// One node does not accept the other's certificate.
     Certificate,
     /// Another process has the peer's name.
@@ -70,19 +70,19 @@ pub enum Mismatch {
 }
 
 /// The parts of a node that never change.
-pub struct NodeFacts {
+pub(crate) struct NodeFacts {
     /// The actors.
-    pub system: System,
+    pub(crate) system: System,
     /// The names of the node and its cluster.
-    pub identity: Identity,
+    pub(crate) identity: Identity,
     /// The address, roles and version.
-    pub profile: Profile,
+    pub(crate) profile: Profile,
     /// The limits of the failure detector.
-    pub peers: PeersConfig,
+    pub(crate) peers: PeersConfig,
     /// The source of the default directories for the socket.
-    pub directories: fn() -> Vec<PathBuf>,
+    pub(crate) directories: fn() -> Vec<PathBuf>,
     /// The end of the node.
-    pub end: Watch,
+    pub(crate) end: Watch,
 }
 
 /// The state of an application whose runtime is late.
@@ -102,36 +102,36 @@ pub struct Lateness {
 
 /// The peers of a node.
 #[derive(Debug)]
-pub struct Peering {
+pub(crate) struct Peering {
     /// The state of links and membership.
-    pub view: PeersView,
+    pub(crate) view: PeersView,
     /// The current time on the clock of `view`.
-    pub now: Duration,
+    pub(crate) now: Duration,
     /// The links that are up.
-    pub links: Vec<LinkReading>,
+    pub(crate) links: Vec<LinkReading>,
 }
 
 /// The counters of a link.
 #[derive(Debug)]
-pub struct LinkReading {
+pub(crate) struct LinkReading {
     /// The other end.
-    pub peer: NodeId,
+    pub(crate) peer: NodeId,
     /// The time of the last control message.
-    pub heard_at: Instant,
+    pub(crate) heard_at: Instant,
     /// The duration of the last ping.
-    pub round_trip: Option<Duration>,
+    pub(crate) round_trip: Option<Duration>,
     /// Number of bytes that the data lane's connection has accepted.
-    pub sent_bytes: u64,
+    pub(crate) sent_bytes: u64,
     /// Size of the frames that wait to be written.
-    pub unsent_bytes: u64,
+    pub(crate) unsent_bytes: u64,
     /// Number of this node's asks that wait for the peer.
-    pub open_asks: u64,
+    pub(crate) open_asks: u64,
     /// An actor of the peer that has used up its share of the credit.
-    pub paused_actor: Option<u64>,
+    pub(crate) paused_actor: Option<u64>,
     /// A lane that has delivered nothing for this long, although the peer answers pings.
-    pub stalled: Option<(Lane, Duration)>,
+    pub(crate) stalled: Option<(Lane, Duration)>,
     /// Number of this node's asks that have timed out since the last answer.
-    pub expired_asks: u64,
+    pub(crate) expired_asks: u64,
     /// The network below the link.
-    pub path: PathReading,
+    pub(crate) path: PathReading,
 }

@@ -140,10 +140,13 @@ impl Observer {
 }
 
 /// The methods that only the node calls.
-#[doc(hidden)]
 impl Observer {
     /// Starts an observer that runs until the node ends.
-    pub fn start(node: Box<dyn ObservedNode>, facts: NodeFacts, options: Observe) -> Weak<Self> {
+    pub(crate) fn start(
+        node: Box<dyn ObservedNode>,
+        facts: NodeFacts,
+        options: Observe,
+    ) -> Weak<Self> {
         if options.is_off {
             return Weak::new();
         }
@@ -203,7 +206,7 @@ impl Observer {
     }
 
     /// Removes the socket's file. A process may exit before the observer's task has ended.
-    pub fn remove_socket(&self) {
+    pub(crate) fn remove_socket(&self) {
         if let Some(path) = self.socket.lock().take() {
             let _ = std::fs::remove_file(path);
         }
@@ -211,7 +214,7 @@ impl Observer {
 
     /// Records a change of the membership. `accuser` is the node that claims that the member is
     /// suspect or down.
-    pub fn member_changed(&self, event: &MemberEvent, accuser: Option<&NodeName>) {
+    pub(crate) fn member_changed(&self, event: &MemberEvent, accuser: Option<&NodeName>) {
         let (node, state) = (&event.member.node, &mut *self.state.lock());
         let was_suspect = state.suspects.remove(node);
         // This node may be the one that is cut off, so it speaks only for itself.
@@ -239,14 +242,14 @@ impl Observer {
     }
 
     /// Records that this node continues as a new incarnation, because of a claim of `accuser`.
-    pub fn renewed(&self, accuser: Option<&NodeName>) {
+    pub(crate) fn renewed(&self, accuser: Option<&NodeName>) {
         let reason = accuser.map(|it| format!("{it} took it for down")).unwrap_or_default();
         // Other nodes collect events of this kind, but not those on members.
         self.record(("link", Severity::Critical), [&self.me, "began a new incarnation", &reason]);
     }
 
     /// Records the end of a link.
-    pub fn link_ended(&self, peer: &NodeId, why: &LinkEnd) {
+    pub(crate) fn link_ended(&self, peer: &NodeId, why: &LinkEnd) {
         self.exchange.link_ended(peer);
         self.state.lock().contacts.ended(peer, why);
         if !matches!(why, LinkEnd::Goodbye | LinkEnd::Leaving | LinkEnd::Replaced { .. }) {
@@ -256,7 +259,7 @@ impl Observer {
     }
 
     /// Records a change of one of this node's registrations.
-    pub fn registry_changed(&self, event: &RegistryEvent) {
+    pub(crate) fn registry_changed(&self, event: &RegistryEvent) {
         let (severity, text) = match &event.kind {
             ReplicaEventKind::Added { .. } => (Severity::Normal, "was registered"),
             ReplicaEventKind::Removed { .. } => (Severity::Normal, "was unregistered"),

@@ -93,7 +93,7 @@ impl Permission {
 
 /// Returns the directories for sockets, the preferred one first.
 #[must_use]
-pub fn run_directories(state: Option<PathBuf>) -> Vec<PathBuf> {
+pub(crate) fn run_directories(state: Option<PathBuf>) -> Vec<PathBuf> {
     let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     if let Some(directory) = set("UMBEL_RUN_DIR") {
         return vec![directory];

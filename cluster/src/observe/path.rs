@@ -4,28 +4,28 @@ use std::time::Duration;
 
 /// The network below a link.
 #[derive(Debug, Default)]
-pub struct PathReading {
+pub(crate) struct PathReading {
     /// The counters of the control lane's connection.
-    pub control: Option<TcpReading>,
+    pub(crate) control: Option<TcpReading>,
     /// The counters of the data lane's connection.
-    pub data: Option<TcpReading>,
+    pub(crate) data: Option<TcpReading>,
     /// Number of dials in a row on which a lane opened only with small packets.
-    pub fallbacks: u32,
+    pub(crate) fallbacks: u32,
     /// The address from which the peer dialled, if it did.
-    pub origin: Option<String>,
+    pub(crate) origin: Option<String>,
 }
 
 /// The kernel's counters of a TCP connection. They count segments.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct TcpReading {
+pub(crate) struct TcpReading {
     /// Number of sent segments with data, including those that were sent again.
-    pub sent: u32,
+    pub(crate) sent: u32,
     /// Number of segments that were sent again, without those that the peer received twice.
-    pub resent: u32,
+    pub(crate) resent: u32,
     /// Number of received segments, including duplicates and plain acknowledgements.
-    pub received: u32,
+    pub(crate) received: u32,
     /// Number of timeouts in a row of the oldest segment that is not acknowledged.
-    pub timeouts: u8,
+    pub(crate) timeouts: u8,
     /// The time since the last acknowledgement.
-    pub unacknowledged_for: Duration,
+    pub(crate) unacknowledged_for: Duration,
 }

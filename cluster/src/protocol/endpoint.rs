@@ -10,7 +10,7 @@ use umbel_derive::DebugAsDisplay;
 
 /// Maximum length of an endpoint in bytes. It has room for a port and any practical host name; RFC
 /// 1035, section 2.3.4, allows host names of up to 253 bytes.
-pub const ENDPOINT_BYTES_MAX: usize = 255;
+const ENDPOINT_BYTES_MAX: usize = 255;
 
 /// The address at which a node can be dialled. The transport defines its format: for TCP it is
 /// `host:port`.

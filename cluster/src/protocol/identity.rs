@@ -168,11 +168,11 @@ pub struct Incarnation(pub u64);
 /// Maximum difference between the clocks of two linked nodes. A node refuses an incarnation that
 /// begins further in the future: it would fence the peer's later incarnations once its clock was
 /// corrected.
-pub const CLOCKS_APART_MAX: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const CLOCKS_APART_MAX: Duration = Duration::from_secs(24 * 3600);
 
 impl Incarnation {
     /// Returns how far in the future this incarnation begins, if that is more than
-    /// [`CLOCKS_APART_MAX`]. `now` is the time since 1970 on another node's clock.
+    /// a day. `now` is the time since 1970 on another node's clock.
     #[must_use]
     pub fn too_far_ahead(self, now: Duration) -> Option<Duration> {
         let ahead = Duration::from_micros(self.0).saturating_sub(now);

@@ -253,9 +253,8 @@ impl Registry {
     }
 
     /// Returns an entry of this node.
-    #[doc(hidden)]
     #[must_use]
-    pub fn own(&self, key: &EntryKey) -> Option<&Entry> {
+    pub(crate) fn own(&self, key: &EntryKey) -> Option<&Entry> {
         self.replica.get(self.replica.me(), key)
     }
 

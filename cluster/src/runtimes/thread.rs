@@ -18,7 +18,7 @@ const COUNTS: Backoff = Backoff::exponential(Duration::from_millis(2), Duration:
 
 /// A thread with a runtime of its own. Dropping it cancels its tasks.
 #[derive(Debug)]
-pub struct RuntimeThread {
+pub(crate) struct RuntimeThread {
     /// `None` only during the drop.
     runtime: Option<Runtime>,
 }
@@ -27,13 +27,13 @@ impl RuntimeThread {
     /// Returns whether another thread would have the caller's clock and its recorder of metrics. Tests and
     /// simulations replace these for their only thread.
     #[must_use]
-    pub fn suits_caller() -> bool {
+    pub(crate) fn suits_caller() -> bool {
         !has_one_thread() || !(can_pause_clocks() || has_local_recorder())
     }
 
     /// Starts the thread. Logs a failure, after which the caller uses its own runtime.
     #[must_use]
-    pub fn start(name: &str) -> Option<Self> {
+    pub(crate) fn start(name: &str) -> Option<Self> {
         // Only this flavour allows `block_in_place`, which a program's transport or storage may call.
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(1).thread_name(name).enable_all();
@@ -49,7 +49,7 @@ impl RuntimeThread {
 
     /// Returns the thread's runtime.
     #[must_use]
-    pub fn handle(&self) -> &Handle {
+    pub(crate) fn handle(&self) -> &Handle {
         self.runtime.as_ref().expect("a thread has its runtime until it is dropped").handle()
     }
 

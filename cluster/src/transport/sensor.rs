@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::tcp::Descriptor;
-use crate::observe::__private::TcpReading;
+use crate::observe::path::TcpReading;
 
 /// A handle that reads how far a dial has come, and later the counters of its socket.
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use umbel_actors::__private::inspect::ThreadsReading;
 
 use super::lag::{INTERVAL, LATE_AFTER};
-use crate::observe::__private::Lateness;
+use crate::observe::observed::Lateness;
 
 /// Time in one poll from which a call is reported.
 const REPORT_AFTER: Duration = Duration::from_secs(5);

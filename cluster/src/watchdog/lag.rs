@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use umbel_actors::__private::inspect::Occupant;
 
-use crate::observe::__private::Lateness;
+use crate::observe::observed::Lateness;
 
 /// Interval of the samples.
 pub(super) const INTERVAL: Duration = Duration::from_millis(250);

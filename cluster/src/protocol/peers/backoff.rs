@@ -1,6 +1,6 @@
 //! Backoff between dials, and the random numbers for it.
 //!
-//! This crate is pure, so it may not import `umbel-supervision`, which has the usual `Backoff`.
+//! The protocol is pure, so it may not import `umbel-supervision`, which has the usual `Backoff`.
 
 use std::time::Duration;
 

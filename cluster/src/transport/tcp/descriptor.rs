@@ -11,7 +11,7 @@ mod linux {
     use std::os::fd::{AsRawFd, RawFd};
     use std::time::Duration;
 
-    use crate::observe::__private::TcpReading;
+    use crate::observe::path::TcpReading;
     use libc::{IPPROTO_TCP, TCP_INFO, TCP_MAXSEG, c_int, socklen_t};
 
     /// The size of an IPv6 header and a TCP header. TCP's options count as a part of the segment.
@@ -80,7 +80,7 @@ mod linux {
 
 #[cfg(not(target_os = "linux"))]
 mod other {
-    use crate::observe::__private::TcpReading;
+    use crate::observe::path::TcpReading;
 
     #[derive(Debug)]
     pub(crate) struct Descriptor;
