@@ -11,8 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use umbel_cluster::observe::text::list;
 
-use crate::grants::__private::{Condition, Defect};
-use crate::grants::{Grants, Kind, SessionId};
+use crate::grants::{Condition, Defect, Grants, Kind, SessionId};
 use crate::holding::database::{Database, Marks};
 use crate::holding::shared::{Shared, State};
 use crate::offers::is_on_offer;

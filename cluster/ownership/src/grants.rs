@@ -1,5 +1,5 @@
-//! The decisions of ownership in an Umbel cluster as pure state machines. `umbel-ownership` carries
-//! them out, and programs use that crate.
+//! The decisions of ownership in an Umbel cluster as pure state machines. The other modules carry
+//! them out, and programs use [`Ownership`](crate::Ownership).
 //!
 //! | machine | runs on | decides |
 //! |---|---|---|
@@ -7,7 +7,7 @@
 //! | [`Tenure`] | every node | until when this node may act |
 //! | [`Leases`] | the leader | which renewals are confirmed, and which sessions expire |
 //! | [`Plan`] | the leader | which node should hold which name or shard |
-//! | [`Electorate`] | the leader | which nodes should vote |
+//! | `Electorate` | the leader | which nodes should vote |
 //!
 //! # Why two nodes never act under one name
 //! A node acts until 0.95 leases after it *sent* its newest confirmed renewal. A leader expires the
@@ -32,7 +32,7 @@ mod electorate;
 mod facts;
 mod fitness;
 mod leases;
-mod migrate;
+pub(crate) mod migrate;
 mod offer;
 mod plan;
 mod revocation;
@@ -46,9 +46,12 @@ mod terms;
 mod tests;
 
 pub use command::{Changed, Command, Refusal};
-pub use electorate::{Electorate, Poll, Step, Voters};
+pub(crate) use electorate::{Electorate, Poll, Step, Voters};
 pub use facts::{Setting, Settings};
+pub(crate) use fitness::{Condition, Defect, Fitness, Verdicts};
 pub use leases::{Leases, Verdict};
+pub(crate) use offer::OfferChange;
+pub(crate) use plan::set_verdicts;
 pub use plan::{GATHERING, Plan};
 pub use row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId};
 pub use session::{Enrolment, Session};
@@ -58,16 +61,4 @@ pub use table::{
     SHARDS_MAX,
 };
 pub use tenure::{Renewal, Tenure};
-
-/// The items that only Umbel's other crates use.
-#[doc(hidden)]
-pub mod __private {
-    pub use crate::grants::fitness::{Condition, Defect, Fitness, Verdicts};
-    pub use crate::grants::offer::OfferChange;
-    pub use crate::grants::plan::set_verdicts;
-    pub use crate::grants::terms::Offer;
-
-    pub mod migrate {
-        pub use crate::grants::migrate::{FirstSnapshot, raise, replay};
-    }
-}
+pub(crate) use terms::Offer;

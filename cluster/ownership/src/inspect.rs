@@ -9,8 +9,7 @@ use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 use umbel_cluster::observe::text::list;
 use umbel_cluster::protocol::NodeName;
 
-use crate::grants::__private::Defect;
-use crate::grants::{Grants, Purpose, Row};
+use crate::grants::{Defect, Grants, Purpose, Row};
 use crate::holding::shared::{Shared, State};
 use crate::table::roster::Outage;
 

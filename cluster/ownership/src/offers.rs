@@ -9,8 +9,7 @@ use umbel_actors::__private::task;
 use umbel_actors::ShutdownReport;
 
 use crate::clean_up::on_drop;
-use crate::grants::__private::OfferChange;
-use crate::grants::{Command, Grants, Key, Kind, Row, SessionId};
+use crate::grants::{Command, Grants, Key, Kind, OfferChange, Row, SessionId};
 use crate::holding::jobs::CANCELLED;
 use crate::holding::report;
 use crate::holding::shared::{Shared, State};

@@ -10,8 +10,7 @@ use tokio::time::timeout;
 use umbel_actors::Message;
 
 use crate::error::{NotOffered, OwnershipError};
-use crate::grants::__private::Offer;
-use crate::grants::{Command, Kind, Refusal, SessionId, Signature};
+use crate::grants::{Command, Kind, Offer, Refusal, SessionId, Signature};
 use crate::holding::shared::{Shared, State};
 
 /// Time beyond a lease within which the session of a dead node expires, also after an election.

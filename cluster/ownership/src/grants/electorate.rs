@@ -10,7 +10,7 @@ use std::time::Duration;
 use umbel_cluster::protocol::NodeName;
 
 /// Voters: the id of the disk of each node.
-pub type Voters = BTreeMap<NodeName, u64>;
+pub(crate) type Voters = BTreeMap<NodeName, u64>;
 
 /// Time after which a spare node replaces a voter that is away.
 const AWAY_MAX: Duration = Duration::from_secs(600);
@@ -23,7 +23,7 @@ const LARGE_DOWN_TO: usize = 7;
 
 /// The leader's choice of voters.
 #[derive(Clone, Debug)]
-pub struct Electorate {
+pub(crate) struct Electorate {
     leader: NodeName,
     /// The number of first voters, or `None` if disks end with their nodes.
     first_voters: Option<usize>,
@@ -33,27 +33,26 @@ pub struct Electorate {
 
 /// The voters and the other nodes, as the leader sees them.
 #[derive(Clone, Debug, Default)]
-pub struct Poll {
+pub(crate) struct Poll {
     /// The voters. During a change, these are the old and the new ones.
-    pub voters: Voters,
+    pub(crate) voters: Voters,
     /// True if a change of the voters has begun and is not complete.
-    pub is_changing: bool,
+    pub(crate) is_changing: bool,
     /// The nodes that could vote now.
-    pub present: Voters,
+    pub(crate) present: Voters,
     /// The nodes that have begun to leave.
-    pub leaving: BTreeSet<NodeName>,
+    pub(crate) leaving: BTreeSet<NodeName>,
     /// The nodes that an operator has removed.
-    pub removed: BTreeSet<NodeName>,
+    pub(crate) removed: BTreeSet<NodeName>,
     /// The spares that an operator wants to get the next free seats.
-    pub preferred: BTreeSet<NodeName>,
+    pub(crate) preferred: BTreeSet<NodeName>,
     /// The number of voters that an operator has asked for.
-    pub count: Option<u8>,
+    pub(crate) count: Option<u8>,
 }
 
 /// The next action of the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Step {
+pub(crate) enum Step {
     /// Nothing is to be done, so the leaving nodes may go.
     Keep,
     /// The leader replaces the voters by these, among which it is.
@@ -79,7 +78,7 @@ impl Electorate {
     /// Creates the electorate of voters that keep their disks when they restart. The group has at
     /// least as many seats as it had `first_voters`. `away` is [`away`](Self::away) of the last leader.
     #[must_use]
-    pub fn durable(
+    pub(crate) fn durable(
         leader: NodeName,
         first_voters: usize,
         away: BTreeMap<NodeName, Duration>,
@@ -90,20 +89,20 @@ impl Electorate {
     /// Creates the electorate of voters that lose their disks when they end. They lose their seats as
     /// soon as they are away.
     #[must_use]
-    pub fn temporary(leader: NodeName) -> Self {
+    pub(crate) fn temporary(leader: NodeName) -> Self {
         Self { leader, first_voters: None, away: BTreeMap::new(), stepped_at: Duration::ZERO }
     }
 
     /// Returns the time for which voters have been away, up to the time at which a spare replaces them.
     #[must_use]
-    pub fn away(&self) -> &BTreeMap<NodeName, Duration> {
+    pub(crate) fn away(&self) -> &BTreeMap<NodeName, Duration> {
         &self.away
     }
 
     /// Returns the next action. `now` is the time since the electorate was created.
     ///
     /// The steps end with an odd number of voters, of which a majority stays, if any node does.
-    pub fn step(&mut self, now: Duration, poll: &Poll) -> Step {
+    pub(crate) fn step(&mut self, now: Duration, poll: &Poll) -> Step {
         self.count_absences(now, poll);
         let mut able = poll.voters.clone();
         able.retain(|node, id| poll.present.get(node) == Some(id));
@@ -185,7 +184,7 @@ impl Electorate {
 impl Poll {
     /// Returns whether a node can vote now and later.
     #[must_use]
-    pub fn stays(&self, node: &NodeName) -> bool {
+    pub(crate) fn stays(&self, node: &NodeName) -> bool {
         self.present.contains_key(node)
             && !self.leaving.contains(node)
             && !self.removed.contains(node)

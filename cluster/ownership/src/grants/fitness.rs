@@ -22,7 +22,7 @@ const STALE: Duration = Duration::from_millis(2500);
 
 /// A reason why a node cannot serve. Its variant is identified by position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Defect {
+pub(crate) enum Defect {
     /// The node has no link with the node of this session.
     Link(SessionId),
     /// The node cannot write to the store of the shards that were [created](Row::created) at this index. A number with
@@ -32,20 +32,20 @@ pub enum Defect {
 
 /// A node's report to the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Condition {
+pub(crate) struct Condition {
     /// The node's session.
-    pub session: SessionId,
+    pub(crate) session: SessionId,
     /// The node's stores, as [`Defect::Store`] names them. True for one that has just passed its check.
-    pub stores: BTreeMap<u64, bool>,
+    pub(crate) stores: BTreeMap<u64, bool>,
     /// The defects that the node observes now.
-    pub defects: BTreeSet<Defect>,
+    pub(crate) defects: BTreeSet<Defect>,
     /// The defects for which the node gives way. A new leader continues from them.
-    pub verdict: BTreeSet<Defect>,
+    pub(crate) verdict: BTreeSet<Defect>,
 }
 
 /// The reports of all nodes during one leader epoch.
 #[derive(Debug)]
-pub struct Fitness {
+pub(crate) struct Fitness {
     /// The time for which a defect must last. It must be absent for twice as long before it is forgotten.
     lasting: Duration,
     reports: BTreeMap<SessionId, Report>,
@@ -70,7 +70,7 @@ enum Streak {
 
 /// The result of a step of the [`Fitness`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Verdicts {
+pub(crate) struct Verdicts {
     /// The sessions that give way, and their reasons.
     giving_way: BTreeMap<SessionId, BTreeSet<Defect>>,
     /// The missing links of each session, also those that have not lasted yet.
@@ -80,12 +80,12 @@ pub struct Verdicts {
 impl Fitness {
     /// Begins a leader epoch. A defect that is shorter than the leader's lease moves nothing.
     #[must_use]
-    pub fn new(lease: Duration) -> Self {
+    pub(crate) fn new(lease: Duration) -> Self {
         Self { lasting: lease.max(LASTING_MIN), reports: BTreeMap::new() }
     }
 
     /// Records a report. A defect begins to last only while it counts, and then goes on while its node observes it.
-    pub fn hear(
+    pub(crate) fn hear(
         &mut self,
         now: Duration,
         table: &Grants,
@@ -174,7 +174,7 @@ impl Fitness {
 
     /// Takes the sessions in the order of their ranks. Each one stays, unless one that stays is the other end of its
     /// missing link, or has the store that it lacks. The first one therefore always stays.
-    pub fn step(&mut self, table: &Grants) -> Verdicts {
+    pub(crate) fn step(&mut self, table: &Grants) -> Verdicts {
         self.forget(table);
         let mut verdicts = Verdicts { unlinked: self.missing_links(), ..Verdicts::default() };
         if self.reports.values().any(|it| it.lasting().next().is_some()) {
@@ -267,14 +267,18 @@ impl Report {
 impl Verdicts {
     /// Returns the defects for which a session gives way. Empty for one that stays.
     #[must_use]
-    pub fn of(&self, session: SessionId) -> BTreeSet<Defect> {
+    pub(crate) fn of(&self, session: SessionId) -> BTreeSet<Defect> {
         self.giving_way.get(&session).cloned().unwrap_or_default()
     }
 
     /// Returns the commands that end the revocable grants of sessions without their store. A move would first wait for
     /// commits that cannot succeed.
     #[must_use]
-    pub fn revocations(&self, table: &Grants, responsive: &BTreeSet<SessionId>) -> Vec<Command> {
+    pub(crate) fn revocations(
+        &self,
+        table: &Grants,
+        responsive: &BTreeSet<SessionId>,
+    ) -> Vec<Command> {
         let mut takers = responsive.clone();
         takers.retain(|id| !self.giving_way.contains_key(id));
         let of_session = |(id, defects): (&SessionId, &BTreeSet<Defect>)| {

@@ -17,7 +17,7 @@ use crate::grants::table::Grants;
 
 /// A snapshot of format 1. It has no facts, because its notes and labels stand for them.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct FirstSnapshot {
+pub(crate) struct FirstSnapshot {
     index: u64,
     group: Option<u64>,
     reign: u64,
@@ -47,7 +47,7 @@ impl From<Grants> for FirstSnapshot {
 ///
 /// # Errors
 /// Returns a [`Refusal`] if only the index has changed.
-pub fn replay(table: &mut Grants, index: u64, command: Command) -> Result<Changed, Refusal> {
+pub(crate) fn replay(table: &mut Grants, index: u64, command: Command) -> Result<Changed, Refusal> {
     table.index = index;
     let changed = match command {
         Command::Offer { session, kind } => table.add_kind(session, kind),
@@ -70,7 +70,7 @@ pub fn replay(table: &mut Grants, index: u64, command: Command) -> Result<Change
 }
 
 /// Turns the notes and labels of a table of format 1 into facts. It changes no index, grant or lease.
-pub fn raise(table: &mut Grants) {
+pub(crate) fn raise(table: &mut Grants) {
     table.sessions.retain(|_, session| !notes::is_writer(session));
     table.facts = Facts { settings: notes::take(&mut table.rows), ..Facts::default() };
     for (id, session) in &mut table.sessions {

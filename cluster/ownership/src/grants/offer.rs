@@ -13,8 +13,7 @@ const WITHDRAWN: &str = "$umbel/note/withdrawn/1/";
 
 /// A command that changes an offer within its session. `docs/internals/withdrawals.md` has the argument.
 #[derive(Clone, Copy, Debug)]
-#[expect(missing_docs, reason = "the variants explain their fields")]
-pub enum OfferChange<'a> {
+pub(crate) enum OfferChange<'a> {
     /// Asks the leader to move the rows of a kind away from a session, and to grant it no more.
     Withdraw { session: SessionId, kind: &'a Kind },
     /// Ends a withdrawal.
@@ -24,7 +23,7 @@ pub enum OfferChange<'a> {
 impl OfferChange<'_> {
     /// Returns the command that stores this change in a table, or `None` if it would change nothing.
     #[must_use]
-    pub fn command_for(self, table: &Grants) -> Option<Command> {
+    pub(crate) fn command_for(self, table: &Grants) -> Option<Command> {
         match self {
             Self::Withdraw { session, kind } => {
                 let claim = Command::Claim { name: withdrawal(session, kind), session, token: 0 };
@@ -41,9 +40,8 @@ impl OfferChange<'_> {
 
 impl Grants {
     /// Returns whether a session has withdrawn its offer of a kind.
-    #[doc(hidden)]
     #[must_use]
-    pub fn has_withdrawn(&self, session: SessionId, kind: &Kind) -> bool {
+    pub(crate) fn has_withdrawn(&self, session: SessionId, kind: &Kind) -> bool {
         self.rows.contains_key(&withdrawal(session, kind).into())
     }
 

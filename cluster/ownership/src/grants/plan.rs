@@ -166,7 +166,7 @@ impl Plan {
 }
 
 /// Lets a plan move rows away from the sessions that give way, and avoid moves over missing links.
-pub fn set_verdicts(plan: &mut Plan, verdicts: &Verdicts) {
+pub(crate) fn set_verdicts(plan: &mut Plan, verdicts: &Verdicts) {
     plan.verdicts.clone_from(verdicts);
 }
 

@@ -9,18 +9,16 @@ use crate::grants::terms::Offer;
 
 impl Grants {
     /// Returns whether the holder of a row has declared that it needs no lease for it.
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_revocable(&self, key: &Key) -> bool {
+    pub(crate) fn is_revocable(&self, key: &Key) -> bool {
         let Some(row) = self.rows.get(key) else { return false };
         let held = row.grant.zip(entities(row));
         held.is_some_and(|(grant, kind)| self.declares_revocable(grant.session, kind))
     }
 
     /// Returns the commands that end the revocable grants of `suspects`, as far as a `responsive` session can take them.
-    #[doc(hidden)]
     #[must_use]
-    pub fn revocations(
+    pub(crate) fn revocations(
         &self,
         suspects: &BTreeSet<SessionId>,
         responsive: &BTreeSet<SessionId>,

@@ -143,9 +143,8 @@ impl Row {
     }
 
     /// Returns the kind of the actor, unless it is a claimed one.
-    #[doc(hidden)]
     #[must_use]
-    pub fn kind(&self) -> Option<&Kind> {
+    pub(crate) fn kind(&self) -> Option<&Kind> {
         match &self.purpose {
             Purpose::Placed { kind, .. } => Some(kind),
             Purpose::Claimed { .. } => None,
@@ -182,9 +181,8 @@ impl Kind {
     }
 
     /// Returns the keys that the rows of a singleton or of entities can have.
-    #[doc(hidden)]
     #[must_use]
-    pub fn keys(&self) -> RangeInclusive<Key> {
+    pub(crate) fn keys(&self) -> RangeInclusive<Key> {
         let has_shards = matches!(self, Self::Entities(..));
         let key = |shard| Key { name: self.name().clone(), shard: has_shards.then_some(shard) };
         key(0)..=key(u16::MAX)

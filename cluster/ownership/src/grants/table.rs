@@ -130,9 +130,8 @@ impl Grants {
     }
 
     /// Returns whether a session accepts a row, and has not withdrawn its kind.
-    #[doc(hidden)]
     #[must_use]
-    pub fn takes(&self, session: SessionId, row: &Row) -> bool {
+    pub(crate) fn takes(&self, session: SessionId, row: &Row) -> bool {
         self.sessions.get(&session).is_some_and(|it| it.accepts(row))
             && match &row.purpose {
                 // An offer of actors is never withdrawn.

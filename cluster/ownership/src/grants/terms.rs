@@ -12,11 +12,11 @@ const REVOCABLE: &str = "$umbel/revocable/";
 /// The terms on which a session offers a kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Signature", into = "Signature")]
-pub struct Offer {
+pub(crate) struct Offer {
     /// The types of the kind.
-    pub signature: Signature,
+    pub(crate) signature: Signature,
     /// True if the node's shards may move before its lease has ended, because a database fences them.
-    pub is_revocable: bool,
+    pub(crate) is_revocable: bool,
 }
 
 impl From<Offer> for Signature {

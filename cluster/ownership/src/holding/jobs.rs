@@ -9,8 +9,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use umbel_actors::__private::{FAR_OFF, after};
 
-use crate::grants::__private::Defect;
-use crate::grants::Name;
+use crate::grants::{Defect, Name};
 use crate::holding::shared::Shared;
 use crate::holding::{Holding, Order};
 

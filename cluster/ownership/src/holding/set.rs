@@ -11,8 +11,7 @@ use umbel_actors::__private::owned::{Lease, Placement};
 use umbel_actors::__private::task;
 use umbel_cluster::protocol::NodeName;
 
-use crate::grants::__private::Defect;
-use crate::grants::{Grant, Grants, Key, Kind, Purpose, SessionId};
+use crate::grants::{Defect, Grant, Grants, Key, Kind, Purpose, SessionId};
 use crate::holding::inbox::{self, Opening};
 use crate::holding::loan::Loans;
 use crate::holding::shared::{Runners, Shared};

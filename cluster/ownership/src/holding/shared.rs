@@ -14,9 +14,8 @@ use umbel_actors::__private::owned::Locator;
 use umbel_cluster::Node;
 use umbel_cluster::protocol::NodeName;
 
-use crate::grants::__private::Defect;
 use crate::grants::{
-    Changed, Command, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
+    Changed, Command, Defect, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
 };
 use crate::holding::database::Database;
 use crate::holding::jobs::Jobs;

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use crate::grants::__private::{Condition, Fitness, Verdicts};
-use crate::grants::{Grants, SESSIONS_MAX, SessionId};
+use crate::grants::{Condition, Fitness, Grants, SESSIONS_MAX, SessionId, Verdicts};
 use crate::table::links::Links;
 use crate::table::packet::{Packet, Path};
 

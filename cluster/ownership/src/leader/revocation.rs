@@ -82,7 +82,7 @@ pub(super) fn revoke_stalled(
 
 #[cfg(test)]
 mod tests {
-    use crate::grants::__private::Offer;
+    use crate::grants::Offer;
     use crate::grants::{Enrolment, Kind, Plan, Signature};
     use umbel_cluster::protocol::{Incarnation, NodeId, Profile};
 

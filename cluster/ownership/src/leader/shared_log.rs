@@ -24,7 +24,7 @@ use self::records::{Head, Pen};
 pub(crate) use self::vacancy::vacate;
 use self::watch::{Candidate, Watch};
 pub(crate) use self::writer::Writer;
-use crate::grants::__private::Defect;
+use crate::grants::Defect;
 use crate::holding::shared::Shared;
 use crate::leader::{self, Log};
 use crate::log::shared::LogError;

@@ -10,8 +10,7 @@ use tokio::time::{Instant, sleep};
 use umbel_cluster::protocol::{NodeId, NodeName};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
 
-use crate::grants::__private::{Condition, Defect};
-use crate::grants::{Name, SessionId};
+use crate::grants::{Condition, Defect, Name, SessionId};
 use crate::log::quorum::format::{decode, encode};
 use crate::log::quorum::{Quorum, Wire};
 use crate::table::packet::{

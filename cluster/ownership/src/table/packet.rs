@@ -6,8 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use umbel_cluster::protocol::NodeName;
 
-use crate::grants::__private::{Condition, Defect};
-use crate::grants::{Kind, Name, Refusal, SessionId};
+use crate::grants::{Condition, Defect, Kind, Name, Refusal, SessionId};
 
 /// A packet from one node to another, or to itself. Its variant is identified by position.
 #[derive(Debug, Serialize, Deserialize)]
