@@ -2,4 +2,3 @@
 //!
 //! Cargo lets only a library be a dependency. The workspace's tests depend on this one to enable
 //! the feature `run`, which is off by default.
-pub mod screens;

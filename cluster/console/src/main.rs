@@ -9,6 +9,7 @@ mod manual;
 mod node;
 mod run;
 mod sandboxes;
+mod screens;
 mod voters;
 
 use std::path::PathBuf;
@@ -153,9 +154,9 @@ enum Command {
     #[command(after_help = DEMO_HELP)]
     Demo(demo::DemoArgs),
     #[command(flatten)]
-    Tool(umbel_cli::screens::Tool),
+    Tool(screens::Tool),
     #[command(flatten)]
-    EntityTool(umbel_cli::screens::EntityTool),
+    EntityTool(screens::EntityTool),
     /// List the voters; remove or replace one, hand over the lead, or recover from one disk
     #[command(after_help = VOTERS_HELP)]
     Voters(voters::VotersArgs),
@@ -164,7 +165,7 @@ enum Command {
     Durable(durable::DurableArgs),
     /// List the calls of agents that wait for a person; grant or refuse one
     #[command(after_help = APPROVALS_HELP)]
-    Approvals(umbel_cli::screens::ApprovalTool),
+    Approvals(screens::ApprovalTool),
     /// Run one node until Ctrl-C or SIGTERM
     #[command(override_usage = NODE_USAGE, after_help = NODE_HELP)]
     Node(node::NodeArgs),

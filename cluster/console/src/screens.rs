@@ -2,8 +2,6 @@
 //!
 //! A [`Client`] asks a node. `views` turns the answer into a `Screen`, which has the order, the
 //! wording and the severities. `terminal` and `html` only draw it, and they alone escape text.
-//!
-//! This crate is a part of the command line. Its interface can change with any release.
 
 mod approvals;
 mod client;
@@ -21,11 +19,11 @@ mod tool;
 mod top;
 mod views;
 
-pub use approvals::ApprovalTool;
-pub use client::{Client, Stop};
-pub use dashboard::Dashboard;
-pub use durable::DurableTool;
-pub use ledger::{Ledger, LedgerRow, dollars};
-pub use steering::{EntityTool, VoterChange, VoterList};
-pub use tool::Tool;
-pub use top::{has_terminal, top};
+pub(crate) use approvals::ApprovalTool;
+pub(crate) use client::{Client, Stop};
+pub(crate) use dashboard::Dashboard;
+pub(crate) use durable::DurableTool;
+pub(crate) use ledger::{Ledger, LedgerRow, dollars};
+pub(crate) use steering::{EntityTool, VoterChange, VoterList};
+pub(crate) use tool::Tool;
+pub(crate) use top::{has_terminal, top};

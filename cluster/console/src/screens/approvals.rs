@@ -11,7 +11,7 @@ use crate::screens::tool::Target;
 /// The command for approvals. Without a subcommand it lists them.
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
-pub struct ApprovalTool {
+pub(crate) struct ApprovalTool {
     #[command(subcommand)]
     command: Option<Command>,
     /// The beginning of an id; a whole id shows all arguments of its call
@@ -46,7 +46,7 @@ enum Command {
 
 impl ApprovalTool {
     /// Runs the command, as [`Tool::run`](crate::screens::Tool::run) does.
-    pub fn run(self, directories: Vec<PathBuf>) -> Running {
+    pub(crate) fn run(self, directories: Vec<PathBuf>) -> Running {
         let (change, id, reason, consent) = match self.command {
             Some(Command::Grant { id, consent }) => ("grant", id, None, consent),
             Some(Command::Refuse { id, reason, consent }) => ("refuse", id, reason, consent),

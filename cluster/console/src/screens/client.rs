@@ -25,11 +25,11 @@ const OTHERS_WITHIN: Duration = Duration::from_millis(150);
 
 /// The early end of a tool.
 #[derive(Debug)]
-pub struct Stop {
+pub(crate) struct Stop {
     /// The exit status.
-    pub status: u8,
+    pub(crate) status: u8,
     /// The reason and the advice. It is empty if there is nothing to say.
-    pub message: String,
+    pub(crate) message: String,
 }
 
 impl Stop {
@@ -59,7 +59,7 @@ impl From<io::Error> for Stop {
 
 /// A way to ask one cluster. If its node ends, it asks another local node of the cluster.
 #[derive(Clone, Debug)]
-pub struct Client(Way, Option<watch::Receiver<Ledger>>);
+pub(crate) struct Client(Way, Option<watch::Receiver<Ledger>>);
 
 #[derive(Clone, Debug)]
 enum Way {
@@ -78,13 +78,13 @@ struct Found {
 impl Client {
     /// Returns a client for an observer in this process.
     #[must_use]
-    pub fn of(observer: Arc<Observer>) -> Self {
+    pub(crate) fn of(observer: Arc<Observer>) -> Self {
         Self(Way::Here(observer), None)
     }
 
     /// Adds the accounts of the demo to the overview of the dashboards.
     #[must_use]
-    pub fn with_ledger(self, ledger: watch::Receiver<Ledger>) -> Self {
+    pub(crate) fn with_ledger(self, ledger: watch::Receiver<Ledger>) -> Self {
         Self(self.0, Some(ledger))
     }
 

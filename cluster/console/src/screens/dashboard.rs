@@ -27,7 +27,7 @@ const ASSETS: [(&str, &str, &str); 3] = [
 
 /// The options of `umbel dashboard`.
 #[derive(Args, Debug, Default)]
-pub struct Options {
+pub(crate) struct Options {
     /// The address to listen on [default: 127.0.0.1:7490, or any free port]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
@@ -44,7 +44,7 @@ pub struct Options {
 
 /// A running dashboard. It stops when it is dropped.
 #[derive(Debug)]
-pub struct Dashboard {
+pub(crate) struct Dashboard {
     url: String,
     _serving: JoinSet<()>,
 }
@@ -90,7 +90,9 @@ impl Dashboard {
     ///
     /// # Errors
     /// Returns a [`Stop`] if no port can be opened.
-    pub fn local(client: Client) -> futures_util::future::BoxFuture<'static, Result<Self, Stop>> {
+    pub(crate) fn local(
+        client: Client,
+    ) -> futures_util::future::BoxFuture<'static, Result<Self, Stop>> {
         Box::pin(Self::start(client, Options::default()))
     }
 
@@ -152,7 +154,7 @@ impl Dashboard {
 
     /// Returns the URL of the first page.
     #[must_use]
-    pub fn url(&self) -> &str {
+    pub(crate) fn url(&self) -> &str {
         &self.url
     }
 }

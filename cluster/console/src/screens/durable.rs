@@ -11,7 +11,7 @@ use crate::screens::tool::Target;
 /// The command for durable actors. Without a subcommand it lists their kinds.
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
-pub struct DurableTool {
+pub(crate) struct DurableTool {
     #[command(subcommand)]
     command: Option<Command>,
     /// List up to 1,000 kinds
@@ -116,7 +116,7 @@ struct Letters {
 
 impl DurableTool {
     /// Runs the command, as [`Tool::run`](crate::screens::Tool::run) does.
-    pub fn run(self, directories: Vec<PathBuf>) -> Running {
+    pub(crate) fn run(self, directories: Vec<PathBuf>) -> Running {
         match self.command {
             None => {
                 let mut request = Request::get("durable");

@@ -11,38 +11,38 @@ const OLD_MS: u64 = 2000;
 
 /// The accounts of the demo, as its database had them at one moment.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     /// The accounts.
-    pub accounts: Vec<LedgerRow>,
+    pub(crate) accounts: Vec<LedgerRow>,
     /// The dollars with which all accounts together were opened.
-    pub opened_with: u64,
+    pub(crate) opened_with: u64,
     /// The time of the reading, unless there was none yet.
-    pub read_at: Option<Instant>,
+    pub(crate) read_at: Option<Instant>,
 }
 
 /// One account of a [`Ledger`].
 #[derive(Clone, Debug, Default)]
-pub struct LedgerRow {
+pub(crate) struct LedgerRow {
     /// The key of the account.
-    pub name: String,
+    pub(crate) name: String,
     /// The dollars that it has.
-    pub balance: u64,
+    pub(crate) balance: u64,
     /// The dollars that have left other accounts for it, and have not arrived.
-    pub in_transit: u64,
+    pub(crate) in_transit: u64,
     /// The node that has last changed it.
-    pub node: String,
+    pub(crate) node: String,
 }
 
 /// Returns an amount of money as text.
 #[must_use]
-pub fn dollars(amount: u64) -> String {
+pub(crate) fn dollars(amount: u64) -> String {
     format!("${}", number(amount))
 }
 
 impl Ledger {
     /// Returns the dollars in the accounts, and those in transit.
     #[must_use]
-    pub fn parts(&self) -> [u64; 2] {
+    pub(crate) fn parts(&self) -> [u64; 2] {
         let total =
             |of: fn(&LedgerRow) -> u64| self.accounts.iter().map(of).fold(0, u64::saturating_add);
         [total(|it| it.balance), total(|it| it.in_transit)]
@@ -50,7 +50,7 @@ impl Ledger {
 
     /// Returns the dollars in the accounts and in transit together.
     #[must_use]
-    pub fn sum(&self) -> u64 {
+    pub(crate) fn sum(&self) -> u64 {
         let [held, in_transit] = self.parts();
         held.saturating_add(in_transit)
     }

@@ -13,7 +13,7 @@ use crate::screens::tool::{Listing, Target};
 /// A command for entities or for their balancing.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
-pub enum EntityTool {
+pub(crate) enum EntityTool {
     /// List the entities of each type by node, and their hottest keys
     Entities(Listing),
     /// Pause or resume the moves that even out the shards, if the leader allows that
@@ -23,7 +23,7 @@ pub enum EntityTool {
 
 /// A change of the balancing.
 #[derive(Debug, Subcommand)]
-pub enum Balancing {
+pub(crate) enum Balancing {
     /// Begin no more moves for balance; a node that leaves or dies still loses its shards
     Pause(Consent),
     /// Even out the shards again
@@ -33,8 +33,7 @@ pub enum Balancing {
 /// A change of the voters of a running cluster.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "clap would show a comment on flattened options as help")]
-pub enum VoterChange {
+pub(crate) enum VoterChange {
     /// Take the vote away from a node, and keep it from getting one again
     Remove {
         /// The node
@@ -72,14 +71,14 @@ pub enum VoterChange {
 
 /// The options of the list of voters.
 #[derive(Args, Debug)]
-pub struct VoterList {
+pub(crate) struct VoterList {
     #[command(flatten)]
     target: Target,
 }
 
 /// The options of a change, without its target.
 #[derive(Args, Debug)]
-pub struct Consent {
+pub(crate) struct Consent {
     /// Confirm with the target's name, instead of typing it
     #[arg(long, value_name = "NAME")]
     yes: Option<String>,
@@ -91,7 +90,7 @@ pub(crate) type Running = LocalBoxFuture<'static, Result<(), Stop>>;
 
 impl EntityTool {
     /// Runs the command, as [`Tool::run`](crate::screens::Tool::run) does.
-    pub fn run(self, directories: Vec<PathBuf>) -> Running {
+    pub(crate) fn run(self, directories: Vec<PathBuf>) -> Running {
         let (change, consent) = match self {
             Self::Entities(listing) => {
                 return show(listing.request("entities"), listing.target, directories);
@@ -106,14 +105,14 @@ impl EntityTool {
 
 impl VoterList {
     /// Runs the command, as [`Tool::run`](crate::screens::Tool::run) does.
-    pub fn run(self, directories: Vec<PathBuf>) -> Running {
+    pub(crate) fn run(self, directories: Vec<PathBuf>) -> Running {
         show(Request::get("voters"), self.target, directories)
     }
 }
 
 impl VoterChange {
     /// Runs the command, as [`Tool::run`](crate::screens::Tool::run) does.
-    pub fn run(self, directories: Vec<PathBuf>) -> Running {
+    pub(crate) fn run(self, directories: Vec<PathBuf>) -> Running {
         let (request, aim, consent) = match self {
             Self::Remove { name, consent } => (
                 Request::change("remove_voter", &name),

@@ -20,8 +20,7 @@ const NEEDS_ATTENTION: u8 = 3;
 
 /// A command for operators.
 #[derive(Debug, Subcommand)]
-#[expect(missing_docs, reason = "clap would show a comment on flattened options as help")]
-pub enum Tool {
+pub(crate) enum Tool {
     /// Say whether anything in the running cluster needs attention
     Status {
         /// Exit with 3 if something does
@@ -94,7 +93,7 @@ pub enum Tool {
 
 /// The options of all tools.
 #[derive(Args, Clone, Debug)]
-pub struct Target {
+pub(crate) struct Target {
     /// Print JSON, one object a line
     #[arg(long)]
     json: bool,
@@ -108,7 +107,7 @@ pub struct Target {
 
 /// The options of a list.
 #[derive(Args, Debug)]
-pub struct Listing {
+pub(crate) struct Listing {
     /// The beginning of a name or path
     name: Option<String>,
     /// List up to 1,000 rows, Umbel's own actors, and each shard
@@ -120,7 +119,7 @@ pub struct Listing {
 
 /// The options of a change.
 #[derive(Args, Debug)]
-pub struct Change {
+pub(crate) struct Change {
     /// The full name of the target
     name: String,
     /// Confirm with the target's name, instead of typing it
@@ -146,7 +145,10 @@ impl Tool {
     ///
     /// # Errors
     /// Returns a [`Stop`] for each exit status other than 0.
-    pub fn run(self, directories: Vec<PathBuf>) -> LocalBoxFuture<'static, Result<(), Stop>> {
+    pub(crate) fn run(
+        self,
+        directories: Vec<PathBuf>,
+    ) -> LocalBoxFuture<'static, Result<(), Stop>> {
         let (request, target) = self.request();
         let target = target.clone();
         let work = async |session: Session| session.run(self).await;

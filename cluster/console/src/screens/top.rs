@@ -55,7 +55,7 @@ struct Top {
 
 /// Returns whether standard input and output are a terminal in which [`top`] works.
 #[must_use]
-pub fn has_terminal() -> bool {
+pub(crate) fn has_terminal() -> bool {
     cfg!(unix)
         && io::stdin().is_terminal()
         && io::stdout().is_terminal()
@@ -66,7 +66,7 @@ pub fn has_terminal() -> bool {
 ///
 /// # Errors
 /// Returns a [`Stop`] after Ctrl-C, or if the terminal fails.
-pub fn top(
+pub(crate) fn top(
     client: Client,
     dashboard: Option<Dashboard>,
 ) -> LocalBoxFuture<'static, Result<(), Stop>> {
