@@ -27,6 +27,8 @@
 //! values as they were written, and the requested type decides how they are read: `12345678` is a
 //! text for a `String` and a number for a `u64`.
 //!
+//! [`secret`] has the types for passwords, keys and certificates.
+//!
 //! # Invariants
 //! - No error repeats a value of the configuration, because that value may be a secret in the wrong place.
 

@@ -14,16 +14,14 @@
 //! ```
 //!
 //! [`Pem`] reads the files of keys and certificates, under the same rule.
-//!
-//! This is a separate crate with few dependencies, because the crates for HTTP, for databases and
-//! for clusters all need secrets and have nothing else in common.
 
-mod hidden;
 mod pem;
+mod redacted;
 mod text;
 mod value;
 
-pub use hidden::{SECRET, Secret};
 pub use pem::{Pem, PemError};
+pub(crate) use redacted::SECRET;
+pub use redacted::Secret;
 pub use text::decode_text;
 pub use value::{if_name, without_value};

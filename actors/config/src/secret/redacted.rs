@@ -1,3 +1,5 @@
+//! The text that prints as `***`.
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -50,7 +52,7 @@ const HIDDEN: &str = "***";
 ///
 /// A format that keeps values as they were written calls [`Visitor::visit_str`] for this name, so
 /// that `007` stays `007`.
-pub const SECRET: &str = "umbel::Secret";
+pub(crate) const SECRET: &str = "umbel::Secret";
 
 impl From<&str> for Secret {
     fn from(text: &str) -> Self {
