@@ -22,7 +22,7 @@
 //! # Invariants
 //! - Stored logs are replayed, so the effect of a command never changes. A new command or field of the table needs a
 //!   new format, as `docs/internals/table-formats.md` describes.
-//! - A table runs only in the newest format. Only `migrate` knows an earlier one.
+//! - A table runs only in the newest format. Only `crate::migrate` knows an earlier one.
 //! - Only the leader decides that a node which cannot serve gives way, and one node always stays. `fitness` has
 //!   that decision.
 
@@ -32,7 +32,6 @@ mod electorate;
 mod facts;
 mod fitness;
 mod leases;
-pub(crate) mod migrate;
 mod offer;
 mod plan;
 mod revocation;
@@ -43,10 +42,11 @@ mod table;
 mod tenure;
 mod terms;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use command::{Changed, Command, Refusal};
 pub(crate) use electorate::{Electorate, Poll, Step, Voters};
+pub(crate) use facts::Facts;
 pub use facts::{Setting, Settings};
 pub(crate) use fitness::{Condition, Defect, Fitness, Verdicts};
 pub use leases::{Leases, Verdict};
@@ -54,6 +54,7 @@ pub(crate) use offer::OfferChange;
 pub(crate) use plan::set_verdicts;
 pub use plan::{GATHERING, Plan};
 pub use row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId};
+pub(crate) use row::{RESERVED_PAUSE, is_reserved};
 pub use session::{Enrolment, Session};
 pub use signature::{SHAPE_BYTES_MAX, SHAPE_CUT, Signature};
 pub use table::{

@@ -3,7 +3,9 @@
 //! Each log begins in format 1, and has format 2 from its first [`Command::Raise`] on. A leader proposes that command
 //! before any other, so only the replay of a log ever has a table of format 1.
 
-use crate::grants::migrate::{self as first, FirstSnapshot};
+mod first;
+
+use self::first::FirstSnapshot;
 use crate::grants::{Command, Grants, Refusal};
 use crate::log::quorum::format::{Unreadable, decode, encode_as};
 

@@ -67,7 +67,6 @@ impl<'a> Seats<'a> {
                         self.resign(next).await;
                     }
                 }
-                step => unreachable!("the leader knows every step of its electorate: {step:?}"),
             }
             self.leader.tick().await;
         }

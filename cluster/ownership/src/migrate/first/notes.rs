@@ -6,9 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use umbel_cluster::protocol::{Incarnation, NodeName};
 
-use crate::grants::facts::Settings;
-use crate::grants::row::{Key, Name, Purpose, RESERVED_PAUSE, Row};
-use crate::grants::session::Session;
+use crate::grants::{Key, Name, Purpose, RESERVED_PAUSE, Row, Session, Settings};
 
 /// The name of the node in a session that writes a note.
 const WRITER: &str = "umbel-clerk";

@@ -1,6 +1,6 @@
 //! The tables of format 1, which stored logs still have before their [`Command::Raise`].
 //!
-//! Each copy of such a log must lead to the same table, in every release. So no rule in this folder may change.
+//! Each copy of such a log must lead to the same table, in every release. So no rule in this module or below it may change.
 
 mod labels;
 mod notes;
@@ -9,11 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::grants::command::{Changed, Command, Refusal};
-use crate::grants::facts::Facts;
-use crate::grants::row::{Key, Row, SessionId};
-use crate::grants::session::Session;
-use crate::grants::table::Grants;
+use crate::grants::{Changed, Command, Facts, Grants, Key, Refusal, Row, Session, SessionId};
 
 /// A snapshot of format 1. It has no facts, because its notes and labels stand for them.
 #[derive(Debug, Serialize, Deserialize)]

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::grants::row::{Kind, Name, is_reserved};
-use crate::grants::session::Session;
-use crate::grants::signature::Signature;
-use crate::grants::terms::Offer;
+use crate::grants::{Kind, Name, Offer, Session, Signature, is_reserved};
 
 /// The label of a session whose node compares its databases with those of other nodes.
 const DATABASES: &str = "$umbel/note/marks/1";

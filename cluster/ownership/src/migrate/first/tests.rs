@@ -5,9 +5,8 @@ use std::time::Duration;
 use umbel_cluster::protocol::{Incarnation, NodeId, Profile};
 
 use super::*;
-use crate::grants::offer::OfferChange;
 use crate::grants::tests::{name, signature};
-use crate::grants::{Enrolment, Kind, Policy, Setting, Settings};
+use crate::grants::{Enrolment, Kind, OfferChange, Policy, Setting, Settings};
 
 /// The beginning of the labels of the entities `a`.
 const TYPES: &str = "$umbel/type/1/eaf63dc4c8601ec8c/0000002a";
