@@ -61,22 +61,21 @@ impl Query {
 }
 
 /// Methods for addresses that follow a query.
-#[doc(hidden)]
 impl Query {
     /// Returns the name that an actor must have.
     #[must_use]
-    pub fn wanted_name(&self) -> Option<&str> {
+    pub(crate) fn wanted_name(&self) -> Option<&str> {
         self.name.as_deref()
     }
 
     /// Returns the tags that an actor must have.
-    pub fn wanted_tags(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn wanted_tags(&self) -> impl Iterator<Item = &str> {
         self.tags.iter().map(String::as_str)
     }
 
     /// Returns the name and the tags without quotes, such as `orders tagged eu`.
     #[must_use]
-    pub fn label(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         let name = self.wanted_name().unwrap_or("anything").to_owned();
         self.tags.iter().fold(name, |label, tag| label + " tagged " + tag)
     }
@@ -84,7 +83,7 @@ impl Query {
     /// Returns the text under which the query travels, such as `n6:orderst2:eu`. Each part has a
     /// letter for its kind, its length in bytes, a colon and its value.
     #[must_use]
-    pub fn to_path(&self) -> String {
+    pub(crate) fn to_path(&self) -> String {
         let name = self.name.iter().map(|name| ('n', name.as_str()));
         let tags = self.tags.iter().map(|tag| ('t', tag.as_str()));
         let parts = name.chain(tags).chain(self.whatever_health.then_some(('h', "")));
@@ -94,7 +93,7 @@ impl Query {
 
     /// Reads the text of [`Query::to_path`]. Returns `None` if it is malformed.
     #[must_use]
-    pub fn from_path(mut text: &str) -> Option<Self> {
+    pub(crate) fn from_path(mut text: &str) -> Option<Self> {
         let mut query = Self { name: None, tags: BTreeSet::new(), whatever_health: false };
         while !text.is_empty() {
             let (kind, rest) = text.split_at_checked(1)?;
