@@ -134,5 +134,4 @@ pub mod __private {
     pub use crate::store::probe::{
         Cause, DatabaseProbe, FeedProbe, Origin, Probe, ReaderProbe, Safeguard, Step, observed,
     };
-    pub use crate::store::queues::{Queued, start_of};
 }

@@ -83,7 +83,7 @@ pub struct Heads {
 }
 
 /// Mail in a queue, or as much of it as decides its position.
-pub trait Queued {
+pub(crate) trait Queued {
     /// Returns its `due`, or its `sent` if the `due` is 0.
     fn time(&self) -> i64;
 
@@ -102,7 +102,7 @@ impl Queued for Waiting {
 }
 
 /// Returns the start of a queue that fits into a share.
-pub fn start_of<T: Queued>(
+pub(crate) fn start_of<T: Queued>(
     share: Share,
     plain: impl IntoIterator<Item = T>,
     timed: impl IntoIterator<Item = T>,
