@@ -185,7 +185,7 @@ async fn run_process(
     let work = async {
         tokio::select! {
             () = server.failed.notified() => None,
-            why = crate::__private::refusal(&node) => Some(HostError::Refused(why)),
+            why = crate::owner::refusal(&node) => Some(HostError::Refused(why)),
             Some(never) = OptionFuture::from(renewal.map(Renewal::follow)) => match never {},
         }
     };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::__private::Publication;
+use crate::engine::publication::Publication;
 use crate::store::{Erase, Erased, Heads, Part, Read, Share, Stored, shard_of};
 use crate::{Store, StoreError};
 

@@ -11,7 +11,6 @@ use umbel_actors::__private::simulation::{Tables, database_probe, is_simulated};
 use umbel_actors::Traces;
 use umbel_database::{Database, DatabaseKind};
 
-use crate::__private::{DatabaseProbe, FeedProbe};
 use crate::sql::arguments::Values;
 use crate::sql::error::OpenStoreError;
 use crate::sql::indexes::{self, EventIndexing};
@@ -21,6 +20,7 @@ use crate::sql::postgres::{self, Postgres};
 use crate::sql::search::Searches;
 use crate::sql::statement::Route;
 use crate::sql::{identity, migrate, sqlite};
+use crate::store::probe::{DatabaseProbe, FeedProbe};
 use crate::store::{Deployment, Read};
 use crate::{Store, StoreError};
 
