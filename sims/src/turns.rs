@@ -26,19 +26,17 @@ use crate::store::SqlProbe;
 /// The number of all turns of Umbel's own actors. They are reordered, but neither stalled nor recorded.
 const INTERNAL: u64 = u64::MAX;
 
-/// The beginnings of the names of Umbel's crates that have actors.
-const INTERNAL_CRATES: [&str; 11] = [
+/// The beginnings of the paths of Umbel's own actors, after `umbel_`.
+const INTERNAL_PATHS: [&str; 9] = [
     "actors",
     "agents",
+    "app::modules",
+    "bridges",
     "cluster",
     "durable",
-    "hosting",
-    "modules",
-    "observe",
     "ownership",
     "services",
     "supervision",
-    "trail",
 ];
 
 /// The turns of a world.
@@ -139,7 +137,7 @@ impl Simulator for Observer {
         }
         let Turns { history, now, machine, .. } = &mut *self.0.turns();
         let of_umbel = about.of_type.strip_prefix("umbel_").unwrap_or_default();
-        let is_internal = INTERNAL_CRATES.iter().any(|it| of_umbel.starts_with(it));
+        let is_internal = INTERNAL_PATHS.iter().any(|it| of_umbel.starts_with(it));
         machine
             .filter(|_| !is_internal && history.has_calls)
             .map_or(INTERNAL, |machine| history.begin(about, machine, *now))
