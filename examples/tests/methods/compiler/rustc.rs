@@ -54,7 +54,6 @@ impl Rustc {
             "tokio",
             "umbel_actors",
             "umbel_derive",
-            "umbel_shapes",
         ]);
         command.args(dependencies.iter().map(|it| external(&it.name, &it.library())));
         let output = command.arg("--crate-name=umbel").output().unwrap();
