@@ -1,43 +1,54 @@
-//! The top-level modules of a crate import each other in no circle.
+//! The children of a crate or of a module import each other in no circle.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use syn::visit::{self, Visit};
-
-use crate::modules::{Modules, crate_of, leaves, segments};
+use crate::modules::{Modules, is_within};
 use crate::none;
 
-/// The rule holds for the crates in and below these folders.
-const FOLDERS: &[&str] = &[
-    "actors/agents",
-    "actors/durable",
-    "cluster/app/src/modules",
-    "actors/config",
-    "cluster/bridges/src/agents",
-    "cluster/bridges/src/durable",
+/// The crates and modules for whose children the rule holds.
+const PARENTS: &[&str] = &[
+    "umbel_agents",
+    "umbel_agents::memory",
+    "umbel_agents::models",
+    "umbel_agents::trail",
+    "umbel_app::modules",
+    "umbel_bridges::agents",
+    "umbel_bridges::durable",
+    "umbel_config",
+    "umbel_connectors::cedar",
+    "umbel_connectors::mcp",
+    "umbel_connectors::providers",
+    "umbel_connectors::qdrant",
+    "umbel_durable",
+    "umbel_durable::sql",
+    "umbel_ownership",
+    "umbel_ownership::grants",
 ];
 
-/// The top-level modules that each top-level module imports.
+/// The siblings that each module imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-fn check(modules: &Modules) -> Vec<String> {
-    let imports = imports(modules);
+fn check(modules: &Modules, parent: &str) -> Vec<String> {
+    let imports = imports(modules, parent);
     let circles = imports.keys().filter_map(|module| circle(&imports, module));
     // A circle is reported once, from its first module.
     let circles = circles.filter(|circle| circle.iter().min() == circle.first());
     circles.map(|circle| format!("imports form a circle: {}", circle.join(" -> "))).collect()
 }
 
-fn imports(modules: &Modules) -> Imports {
-    let top = |path: &str| Some(format!("{}::{}", crate_of(path), path.split("::").nth(1)?));
+/// Returns the imports between the children of `parent`.
+fn imports(modules: &Modules, parent: &str) -> Imports {
+    assert!(modules.0.contains_key(parent), "{parent} does not exist");
+    let child = |path: &str| {
+        let name = path.strip_prefix(parent)?.strip_prefix("::")?.split("::").next()?;
+        Some(format!("{parent}::{name}"))
+    };
     let mut imports = Imports::new();
-    for (module, item) in modules.items() {
-        let Some(from) = top(module) else { continue };
-        let mut paths = Paths::default();
-        paths.visit_item(item);
-        let own = paths.0.iter().filter(|path| path[0] == "crate" || path[0] == "super");
-        let to = own.flat_map(|path| modules.resolve(module, path)).filter_map(|it| top(&it));
-        imports.entry(from.clone()).or_default().extend(to.filter(|to| *to != from));
+    for module in modules.0.keys().filter(|it| is_within(it, parent)) {
+        let Some(from) = child(module) else { continue };
+        let used = modules.used_by(module, |first| first == "crate" || first == "super");
+        let to = used.iter().filter_map(|it| child(it)).filter(|to| *to != from);
+        imports.entry(from.clone()).or_default().extend(to);
     }
     imports
 }
@@ -59,41 +70,31 @@ fn circle<'a>(imports: &'a Imports, start: &'a str) -> Option<Vec<&'a str>> {
     None
 }
 
-/// Collects the paths in code, including those of `use`.
-#[derive(Default)]
-struct Paths(Vec<Vec<String>>);
-
-impl Visit<'_> for Paths {
-    fn visit_path(&mut self, path: &syn::Path) {
-        self.0.push(segments(path));
-        visit::visit_path(self, path);
-    }
-
-    fn visit_use_tree(&mut self, tree: &syn::UseTree) {
-        self.0.extend(leaves(tree).into_iter().map(|(_, path)| path));
-    }
-}
-
 #[test]
-fn the_modules_of_agents_modules_and_config_form_no_circle() {
-    none(&check(&Modules::read(|folder| FOLDERS.iter().any(|it| folder.starts_with(it)))));
-}
-
-#[test]
-fn the_layers_of_ownership_form_no_circle() {
-    let modules = Modules::read(|folder| folder.starts_with("cluster/ownership"));
-    assert!(imports(&modules)["umbel_ownership::table"].contains("umbel_ownership::log"));
-    none(&check(&modules));
+fn the_children_of_the_listed_crates_and_modules_form_no_circle() {
+    let modules = Modules::read(|_| true);
+    let ownership = imports(&modules, "umbel_ownership");
+    assert!(ownership["umbel_ownership::table"].contains("umbel_ownership::log"));
+    none(&PARENTS.iter().flat_map(|parent| check(&modules, parent)).collect::<Vec<_>>());
 }
 
 #[test]
 fn the_lowest_folders_of_the_core_import_no_other_folder() {
-    let imports = imports(&Modules::read(|folder| folder == "actors"));
+    let imports = imports(&Modules::read(|folder| folder == "actors"), "umbel_actors");
     for folder in ["umbel_actors::runtime", "umbel_actors::error"] {
         assert!(imports["umbel_actors::system"].contains(folder));
-        let own = imports[folder].iter().filter(|it| crate_of(it) == "umbel_actors");
-        none(&own.map(|it| format!("{folder} imports {it}")).collect::<Vec<_>>());
+        none(
+            &imports[folder].iter().map(|it| format!("{folder} imports {it}")).collect::<Vec<_>>(),
+        );
     }
+}
+
+#[test]
+fn a_circle_within_a_module_is_found_only_from_that_module() {
+    let text = "mod m { mod a { use super::b::B; pub struct A; } mod b { use crate::m::a::A; pub struct B; } }";
+    let modules = Modules::parse(&[("x", text)]);
+    assert_eq!(check(&modules, "x"), [""; 0]);
+    assert_eq!(check(&modules, "x::m"), ["imports form a circle: x::m::a -> x::m::b -> x::m::a"]);
 }
 
 #[test]
@@ -104,7 +105,7 @@ fn a_circle_is_found_but_not_through_documentation_or_tests() {
              mod b {{ pub struct B; mod below {{ fn f() {{ crate::c::g() }} }} }}
              mod c {{ {c} pub fn g() {{}} }}"
         );
-        check(&Modules::parse(&[("x", &text)]))
+        check(&Modules::parse(&[("x", &text)]), "x")
     };
     for c in ["use crate::A;", "use super::a::*;", "fn f(_: crate::a::A) {}"] {
         assert_eq!(found(c), ["imports form a circle: x::a -> x::b -> x::c -> x::a"], "{c}");

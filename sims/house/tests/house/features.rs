@@ -11,8 +11,9 @@ const SELECTIONS: &[&[&str]] = &[
     &[],
     &["--package=umbel-supervision"],
     &["--package=umbel-cluster"],
-    &["--package=umbel-cluster-durable"],
-    &["--package=umbel-modules"],
+    &["--package=umbel-durable"],
+    &["--package=umbel-bridges"],
+    &["--package=umbel-app"],
 ];
 
 /// Returns each library of a third party with its features. One that macros use too can have two sets of them.

@@ -1,5 +1,6 @@
-//! The house rules: which crates may import which, what `umbel` exports, and what no file may contain.
+//! The house rules: which crates and modules may import which, what `umbel` exports, and what no file may contain.
 
+mod borders;
 mod circles;
 #[cfg(target_os = "linux")]
 mod features;

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use syn::visit::{self, Visit};
 use syn::{Attribute, Ident, Item, UseTree, Visibility};
 use toml::Table;
 
@@ -101,6 +102,26 @@ impl Modules {
         self.0.iter().flat_map(|(path, it)| it.items.iter().map(move |item| (path.as_str(), item)))
     }
 
+    /// Returns the definitions that the code of `module` imports or names by a path of several segments.
+    /// Looks only at the paths whose first segment `is_wanted` accepts.
+    pub(crate) fn used_by(
+        &self,
+        module: &str,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> BTreeSet<String> {
+        let mut paths = Paths::default();
+        for item in &self.0[module].items {
+            paths.visit_item(item);
+        }
+        let wanted = paths.0.iter().filter(|path| path.first().is_some_and(|it| is_wanted(it)));
+        // `resolve` keeps only two segments of a path into a foreign crate.
+        let resolve = |path: &Vec<String>| match path[0] == "std" {
+            true => vec![path.join("::")],
+            false => self.resolve(module, path),
+        };
+        wanted.flat_map(resolve).collect()
+    }
+
     /// Returns the items, modules and crates that have a public, documented path in `module`.
     pub(crate) fn exports(&self, module: &str) -> BTreeSet<String> {
         self.exports_outside(module, &[])
@@ -177,6 +198,31 @@ impl Modules {
         }
         if found.is_empty() { in_globs } else { found }
     }
+}
+
+/// Collects the paths of each `use`, and the other paths that have several segments.
+#[derive(Default)]
+struct Paths(BTreeSet<Vec<String>>);
+
+impl Visit<'_> for Paths {
+    fn visit_path(&mut self, path: &syn::Path) {
+        if path.segments.len() > 1 {
+            self.0.insert(segments(path));
+        }
+        visit::visit_path(self, path);
+    }
+
+    fn visit_use_tree(&mut self, tree: &UseTree) {
+        self.0.extend(leaves(tree).into_iter().map(|(_, path)| path));
+    }
+
+    /// The path in `pub(in path)` is no import.
+    fn visit_visibility(&mut self, _: &Visibility) {}
+}
+
+/// Returns whether `path` is `module`, or lies below it.
+pub(crate) fn is_within(path: &str, module: &str) -> bool {
+    path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 /// Returns the first segment of a path.

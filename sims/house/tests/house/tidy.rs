@@ -11,7 +11,6 @@ const LONGER: &[(&str, &str)] = &[
     ("cluster/src/lane/data/tests.rs", "one promise of the lane after the other"),
     ("cluster/src/protocol/replica/tests.rs", "one rule of the replica after the other"),
     ("cluster/src/protocol/peers/tests.rs", "one rule of the peers after the other"),
-    ("sims/house/tests/house/imports/members.rs", "one table, with a row for each crate"),
 ];
 
 /// Words that open a clause without a subject.

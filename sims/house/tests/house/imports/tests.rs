@@ -49,14 +49,11 @@ fn the_testkit_outside_of_tests_is_found() {
 }
 
 #[test]
-fn a_clock_or_a_runtime_in_the_protocol_is_found() {
-    for name in ["tokio", "ractor", "rand"] {
-        let found = doctored("cluster/src/protocol", add("dependencies", name, "workspace = true"));
-        assert_eq!(found.len(), 1, "{found:?}");
-        let tests =
-            doctored("cluster/src/protocol", add("dev-dependencies", name, "workspace = true"));
-        assert_eq!(tests, [""; 0], "tests may use what they like");
-    }
+fn a_further_library_in_a_restricted_crate_is_found() {
+    let found = doctored("actors/derive", add("dependencies", "tokio", "workspace = true"));
+    assert_eq!(found.len(), 1, "{found:?}");
+    let tests = doctored("actors/derive", add("dev-dependencies", "tokio", "workspace = true"));
+    assert_eq!(tests, [""; 0], "tests may use what they like");
 }
 
 #[test]
