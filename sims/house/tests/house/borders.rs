@@ -118,7 +118,8 @@ fn libraries() -> BTreeSet<String> {
 
 #[test]
 fn the_modules_of_a_crate_keep_their_borders() {
-    let modules = Modules::read(|_| true);
+    let mut modules = Modules::read(|_| true);
+    modules.add_program("umbel_cli", "cluster/console");
     let below = BELOW.iter().flat_map(|(low, allowed)| check_below(&modules, low, allowed));
     let on_top = ON_TOP.iter().flat_map(|high| check_on_top(&modules, high));
     let pure = PURE.iter().flat_map(|(pure, allowed)| check_pure(&modules, pure, allowed));

@@ -49,6 +49,12 @@ impl Modules {
         modules
     }
 
+    /// Adds the program in `folder` as the crate `name`.
+    pub(crate) fn add_program(&mut self, name: &str, folder: &str) {
+        let sources = root().join(folder).join("src");
+        self.add_file(name, &sources.join("main.rs"), &sources);
+    }
+
     /// Parses crates of one file each, given by name and text.
     pub(crate) fn parse(crates: &[(&str, &str)]) -> Self {
         let mut modules = Self::default();
