@@ -12,7 +12,8 @@ use crate::{none, root};
 /// Modules that import nothing of their crate, except for the modules beside them in this list.
 const BELOW: &[(&str, &[&str])] = &[
     ("umbel_agents::trail", &[]),
-    ("umbel_app::modules", &[]),
+    // A module's context leads to its `App`.
+    ("umbel_app::modules", &["umbel_app::app"]),
     ("umbel_bridges::agents", &[]),
     ("umbel_bridges::durable", &[]),
     ("umbel_bridges::services", &[]),

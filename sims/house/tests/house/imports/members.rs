@@ -329,6 +329,7 @@ pub(super) const TABLE: &[Member] = &[
             "umbel-harness",
             "umbel-supervision",
             "umbel-actors",
+            "umbel-database",
             "umbel-services",
             "umbel-app",
             "umbel-agents",
