@@ -244,7 +244,7 @@ pub mod durable;
 #[cfg(feature = "http")]
 pub mod http;
 pub mod methods;
-#[cfg(feature = "modules")]
+#[cfg(feature = "app")]
 pub mod modules;
 #[cfg(feature = "ownership")]
 pub mod ownership;
