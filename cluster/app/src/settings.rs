@@ -232,7 +232,10 @@ fn read(
         }
         implied.push((format!("{ENVIRONMENT_PREFIX}DATABASE__URL"), url));
     }
-    if let Some(port) = variable("PORT")? {
+    // A worker without HTTP often has the same environment as the web server beside it.
+    if cfg!(feature = "http")
+        && let Some(port) = variable("PORT")?
+    {
         let wrong = |_| AppError::Start(format!("PORT is {port:?}: set a number from 0 to 65535"));
         let listen = format!("0.0.0.0:{}", port.parse::<u16>().map_err(wrong)?);
         if let Some(config) = &mut config {

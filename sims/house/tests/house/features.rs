@@ -69,6 +69,19 @@ fn each_feature_that_the_manual_lists_reaches_a_program() {
     none(&violations);
 }
 
+/// The tests have all features, so none of them can start an application that ignores `PORT`.
+#[test]
+fn an_application_reads_the_variable_port_only_with_the_feature_http() {
+    for (features, reads_port) in [("app,durable,ownership", false), ("app,http", true)] {
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["tree", "--locked", "--edges=no-dev", "--prefix=none", "--format={p}|{f}|"]);
+        cargo.args(["--package=umbel", "--features", features]).current_dir(root());
+        let tree = String::from_utf8(cargo.output().unwrap().stdout).unwrap();
+        let app = tree.lines().find(|it| it.starts_with("umbel-app ")).expect("cargo lists it");
+        assert_eq!(app.split(['|', ',']).any(|it| it == "http"), reads_port, "{app}");
+    }
+}
+
 /// Returns the names that stand between backticks.
 fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
