@@ -210,6 +210,12 @@ async fn directories_are_listed_in_order(storage: Arc<dyn Storage>) {
     let of = |name: &str, is_directory| (name.to_owned(), is_directory);
     let wanted = [of("a", false), of("aa", true), of("ab", false), of("b", false), of("c", false)];
     assert_eq!(names(storage.list(&StoragePath::root()).await.expect("listed")), wanted);
+    for (after, skipped) in [("", 0), ("a", 1), ("aaa", 2), ("b", 4), ("c", 5)] {
+        let page = storage.list_after(&StoragePath::root(), after).await.expect("listed");
+        assert_eq!(names(page), wanted[skipped..], "after {after:?}");
+    }
+    not_found(storage.list_after(&path("none"), "").await);
+    mismatched(storage.list_after(&path("a"), "").await, Mismatch::NotDirectory);
     let below = storage.list(&path("aa")).await.expect("listed");
     assert_eq!(names(below), [of("below", false)]);
 }
