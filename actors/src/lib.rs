@@ -132,8 +132,9 @@ pub mod __private {
         pub use crate::mailbox::caller::Caller;
         pub use crate::mailbox::ractor_mailbox::{pack, unpack};
         pub use crate::message::ask::reply::field::{OtherField, ReplyField};
-        pub use crate::message::{Codec, CrossesNodes, codec};
+        pub use crate::message::{Codec, CrossesNodes, Message, codec};
         pub use crate::methods::watchers::{Access, Registration, Watchers};
+        pub use crate::wire::owned::Addressee;
         pub use ractor;
     }
 
@@ -186,6 +187,12 @@ pub mod __private {
     }
     pub mod rendezvous {
         pub use crate::wire::rendezvous::*;
+    }
+    pub mod signatures {
+        pub use crate::methods::signatures::check;
+        pub use crate::methods::signatures::record::{Record, Role, Signature, Value};
+        pub use crate::methods::signatures::review::Review;
+        pub use crate::methods::signatures::text::parse;
     }
     pub mod simulation {
         pub use crate::testing::simulation::*;

@@ -46,7 +46,7 @@ pub fn simulation(options: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_derive(Message, attributes(message))]
 pub fn derive_message(input: TokenStream) -> TokenStream {
     let input = parse_macro_input!(input as DeriveInput);
-    message(&input, quote!(::umbel_actors), &Tokens::new())
+    message(&input, quote!(::umbel_actors))
 }
 
 /// Implements `Message` as the derive of that name does, for programs that depend on the package
@@ -54,7 +54,7 @@ pub fn derive_message(input: TokenStream) -> TokenStream {
 #[proc_macro_derive(UmbelMessage, attributes(message))]
 pub fn derive_message_of_umbel(input: TokenStream) -> TokenStream {
     let input = parse_macro_input!(input as DeriveInput);
-    message(&input, quote!(::umbel), &quote!(::actors))
+    message(&input, quote!(::umbel))
 }
 
 /// Implements `Debug` for an error as its `Display`, followed by the causes that are not part of
@@ -129,15 +129,14 @@ fn options(input: &DeriveInput) -> syn::Result<Options> {
     Ok(options)
 }
 
-/// Implements `Message`. `module` is the path of `umbel_actors` within the dependency `root`.
-fn message(input: &DeriveInput, root: Tokens, module: &Tokens) -> TokenStream {
-    expand(input, root, module).unwrap_or_else(syn::Error::into_compile_error).into()
+/// Implements `Message`. `root` is the path of `umbel` or of `umbel_actors`.
+fn message(input: &DeriveInput, root: Tokens) -> TokenStream {
+    expand(input, root).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
-fn expand(input: &DeriveInput, root: Tokens, module: &Tokens) -> syn::Result<Tokens> {
+fn expand(input: &DeriveInput, root: Tokens) -> syn::Result<Tokens> {
     let options = options(input)?;
-    let root = options.crate_path.map_or(root, Path::into_token_stream);
-    let actors = quote!(#root #module);
+    let actors = options.crate_path.map_or(root, Path::into_token_stream);
     if let Data::Union(data) = &input.data {
         return Err(syn::Error::new(data.union_token.span, "a union cannot be a message"));
     }
@@ -174,7 +173,7 @@ fn expand(input: &DeriveInput, root: Tokens, module: &Tokens) -> syn::Result<Tok
     });
     let caller = caller::generate(&input.data, &actors);
     let addressee = options.addressee.map(|variant| {
-        let of = quote!(#actors::__private::owned::Addressee);
+        let of = quote!(#actors::__private::derive::Addressee);
         quote! { const ADDRESSEE: #of = #of::#variant; }
     });
     Ok(quote! {

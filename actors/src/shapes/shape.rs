@@ -13,12 +13,12 @@ pub const OPAQUE: &str = "?";
 pub const NULL: &str = "null";
 
 /// The words of [`Shape::Builtin`] in Umbel's encoding of messages.
-pub const BUILTINS: &[&str] = &[
+pub(crate) const BUILTINS: &[&str] = &[
     "bool", "i8", "i16", "i32", "i64", "i128", "u8", "u16", "u32", "u64", "u128", "f32", "f64",
     "char", "string", "bytes", "option", "list", "map", "address", "handle", OPAQUE,
 ];
 
-/// One of [`BUILTINS`], or [`NULL`]. Without this name, serde would borrow the text from its input.
+/// One of `BUILTINS`, or [`NULL`]. Without this name, serde would borrow the text from its input.
 pub type Word = &'static str;
 
 /// A shape, and the definitions of the names in it.
@@ -111,7 +111,7 @@ fn read_word<'de, D: Deserializer<'de>>(from: D) -> Result<Word, D::Error> {
 }
 
 /// Returns whether a name can have this character in the file.
-pub fn is_in_word(character: char) -> bool {
+pub(crate) fn is_in_word(character: char) -> bool {
     character.is_alphanumeric() || "_-.%".contains(character)
 }
 
@@ -158,6 +158,6 @@ impl fmt::Display for Member {
 }
 
 /// Returns the parts, separated by commas.
-pub fn join(parts: impl IntoIterator<Item: ToString>) -> String {
+pub(crate) fn join(parts: impl IntoIterator<Item: ToString>) -> String {
     parts.into_iter().map(|part| part.to_string()).collect::<Vec<_>>().join(", ")
 }

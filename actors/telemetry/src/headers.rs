@@ -18,10 +18,10 @@ const STATE: HeaderName = HeaderName::from_static("tracestate");
 /// use umbel::http::axum::http::HeaderMap;
 ///
 /// let mut headers = HeaderMap::new();
-/// assert_eq!(umbel::telemetry::extract(&headers), None);
+/// assert_eq!(umbel_telemetry::extract(&headers), None);
 /// let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 /// headers.insert("traceparent", parent.parse()?);
-/// assert_eq!(umbel::telemetry::extract(&headers).unwrap().to_string(), parent);
+/// assert_eq!(umbel_telemetry::extract(&headers).unwrap().to_string(), parent);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[must_use]

@@ -31,6 +31,7 @@ mod restarts;
 mod scripted;
 #[cfg(unix)]
 mod shutdown;
+mod signatures;
 mod simple;
 mod spans;
 mod starts;

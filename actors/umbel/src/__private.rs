@@ -8,16 +8,36 @@ mod stored;
 
 use std::marker::PhantomData;
 
+pub use umbel_actors::__private::derive;
 pub use umbel_actors::__private::methods::{
     Answered, Declared, ErrorReport, HasNoCarrier, Inspect, Portable, Survey,
 };
 pub use umbel_actors::__report as report;
+#[cfg(feature = "durable")]
+pub use umbel_durable::{DurableDispatch, EventType, answer_by, events_by};
+#[cfg(feature = "ownership")]
+pub use umbel_ownership::{Entity, entities::AsyncEntity};
+#[cfg(feature = "services")]
+pub use umbel_services::__private::KeyedMethod;
 
 #[cfg(all(feature = "durable", feature = "services"))]
 pub use self::served::serve;
 pub use self::stored::{IsFeed, IsHandle, IsNoHandle, Stored};
 use crate::methods::serde::Serialize;
-use crate::methods::serde::de::DeserializeOwned;
+use crate::methods::serde::de::{DeserializeOwned, Deserializer};
+use crate::methods::{Remote, Target};
+
+/// Reads the target of a handle in a message. `Deserialize` for a handle calls it.
+///
+/// # Errors
+/// Returns an error outside a message to an actor, and for an entity if the node has no `Ownership`.
+pub fn read_target<'de, A: Remote, D: Deserializer<'de>>(from: D) -> Result<Target<A>, D::Error> {
+    #[cfg(feature = "ownership")]
+    let locate = umbel_ownership::__private::locate;
+    #[cfg(not(feature = "ownership"))]
+    let locate = |_| Err("the handle of an entity needs the feature `ownership`".to_owned());
+    Target::read(from, locate)
+}
 
 /// An entity that starts as its `Default`.
 #[diagnostic::on_unimplemented(

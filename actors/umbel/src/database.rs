@@ -4,11 +4,9 @@
 //! returns the [`Database`], whose method [`run`](Database::run) gives a connection to a query of [`sqlx`].
 //!
 //! The guide is `docs/guides/http-and-databases.md` in the repository.
-//!
-//! [`advanced::database`](crate::advanced::database) has all names of this module.
 
-pub use crate::advanced::database::sqlx;
-#[doc(hidden)]
-pub use crate::advanced::database::*;
-#[doc(inline)]
-pub use crate::advanced::database::{Database, Migration};
+pub use umbel_database::{
+    AcquireError, Ahead, CloseError, Database, DatabaseKind, DatabaseOptions, DatabaseUrl, Health,
+    HealthError, MIGRATIONS_MAX, MigrateError, Migrated, Migration, OpenError, OperationError,
+    PgDatabase, SQL_BYTES_MAX, Transaction, UrlError, sqlx,
+};

@@ -3,12 +3,13 @@
 //! [`AppBuilder::routes`](crate::app::AppBuilder::routes) serves an axum `Router`, as on [the front page](crate). A handler
 //! returns a [`Problem`] as its error. [`sse`] and [`websocket`] send a [feed](crate::live) to a browser.
 //!
-//! The guides are `docs/guides/http-and-databases.md` and `docs/guides/web.md` in the repository.
+//! A program without an `App` starts an [`HttpServer`].
 //!
-//! [`advanced::http`](crate::advanced::http) has all names of this module.
+//! The guides are `docs/guides/http-and-databases.md` and `docs/guides/web.md` in the repository.
 
-pub use crate::advanced::http::axum;
-#[doc(hidden)]
-pub use crate::advanced::http::*;
-#[doc(inline)]
-pub use crate::advanced::http::{IdempotencyKey, LastEventId, Problem, sse, websocket};
+pub use umbel_http::{
+    Bearer, BearerError, Guarded, HttpOptions, HttpServer, HttpServerBuilder, IdempotencyKey,
+    InstallError, LastEventId, Metrics, MountError, Mounted, Problem, ROUTES_MAX, Readiness,
+    Retired, RouteDeadline, Routes, Secret, SseResponse, StartError, WebSocketResponse, axum,
+    metrics_exporter_prometheus, serde_json, sse, websocket,
+};

@@ -170,7 +170,8 @@
 //! [`services`] answer requests in parallel, with retries and middleware. [`modules`] are parts of a large program that reload
 //! separately. [`agents`] let a language model use tools. [`code`] and [`sandboxes`] run untrusted programs.
 //!
-//! These pages show the names that most programs need. **[`advanced`] has the others**, such as those for a program without an `App`.
+//! Each module begins with the few names that most programs use. [`actors`] has threads, pools and message enums. A program without
+//! an `App` has [`hosting`] for its probes and signals, and [`telemetry`] for its traces.
 //!
 //! # Which features do I need?
 //! No feature is enabled by default.
@@ -218,97 +219,75 @@
     allow(rustdoc::broken_intra_doc_links)
 )]
 
-// The code that `#[umbel::actor]` generates names this crate.
-#[cfg(test)]
-extern crate self as umbel;
-
-// These crates are empty until a second feature is on. A manifest cannot make a dependency need two
-// features, so cargo would report them as unused.
-#[cfg(feature = "ownership")]
-use umbel_bridges::durable as _;
+// This crate is empty until a second feature is on. A manifest cannot make a dependency need two
+// features, so cargo would report it as unused.
 #[cfg(feature = "cluster")]
-use {umbel_app::modules::cluster as _, umbel_bridges::services as _};
+use umbel_bridges as _;
 
 #[doc(hidden)]
 pub mod __private;
-// rustdoc links to the last page of an item, so this module stands before those that show a part of it.
-pub mod advanced;
+pub mod actors;
 #[cfg(feature = "agents")]
 pub mod agents;
+#[cfg(feature = "app")]
+pub mod app;
 #[cfg(feature = "cluster")]
 pub mod cluster;
+#[cfg(feature = "code")]
+pub mod code;
 #[cfg(feature = "database")]
 pub mod database;
 #[cfg(feature = "durable")]
 pub mod durable;
+#[cfg(feature = "hosting")]
+pub mod hosting;
 #[cfg(feature = "http")]
 pub mod http;
+pub mod live;
 pub mod methods;
 #[cfg(feature = "app")]
 pub mod modules;
 #[cfg(feature = "ownership")]
 pub mod ownership;
+#[cfg(feature = "sandboxes")]
+pub mod sandboxes;
 #[cfg(feature = "services")]
 pub mod services;
+pub mod supervision;
+#[cfg(feature = "telemetry")]
+pub mod telemetry;
 
-#[doc(inline)]
-pub use self::advanced::actors::{
-    ActorResult, Address, Backoff, ChildSpec, Context, Message, Reply, Restart, Strategy,
-    Subscription, Supervisor, System, Topic,
-};
-#[cfg(feature = "cluster")]
-#[doc(inline)]
-pub use self::advanced::cluster::Node;
-#[cfg(feature = "app")]
-#[doc(inline)]
-pub use self::app::App;
 pub use metrics;
 pub use tokio;
-#[doc(inline)]
-pub use umbel_actors::live;
-#[cfg(feature = "app")]
-#[doc(inline)]
-pub use umbel_app as app;
-#[cfg(feature = "code")]
-#[doc(inline)]
-pub use umbel_isolation::code;
-#[cfg(feature = "sandboxes")]
-#[doc(inline)]
-pub use umbel_isolation::sandboxes;
-
-// Short paths of names that `advanced` and `agents` document.
-#[doc(hidden)]
-pub use self::advanced::actors::{
-    self, Actor, AskError, Exit, Probe, Recipient, Signal, SpawnError, SupervisorRef, TellError,
-    Timer, ractor, supervision,
+pub use umbel_actors::simple::{Actor, ActorResult, Context};
+pub use umbel_actors::{
+    Address, AskError, Backoff, ChildSpec, Exit, Probe, Recipient, Reply, Restart, Signal,
+    SpawnError, Strategy, Subscription, Supervisor, SupervisorRef, System, TellError, Timer, Topic,
+    ractor,
 };
-#[cfg(feature = "hosting")]
-#[doc(hidden)]
-pub use self::advanced::hosting;
-#[cfg(feature = "telemetry")]
-#[doc(hidden)]
-pub use self::advanced::telemetry;
-#[cfg(feature = "cedar")]
-#[doc(hidden)]
-pub use self::agents::cedar;
-#[cfg(feature = "cluster-agents")]
-#[doc(hidden)]
-pub use self::agents::cluster_agents;
+#[cfg(feature = "app")]
+pub use umbel_app::App;
+#[cfg(feature = "cluster")]
+pub use umbel_cluster::Node;
+
+// The trait alone. The derive of this name in `umbel_actors` refers to that crate, on which a program need not depend.
+#[doc(inline)]
+pub use umbel_actors::__private::derive::Message;
+pub use umbel_derive::UmbelMessage as Message;
+
+// Short paths of the modules of `agents`.
 #[cfg(feature = "mcp")]
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use self::agents::mcp;
 #[cfg(feature = "memory")]
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use self::agents::memory;
 #[cfg(feature = "models")]
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use self::agents::models;
 #[cfg(feature = "providers")]
-#[doc(hidden)]
+#[doc(no_inline)]
 pub use self::agents::providers;
-#[cfg(feature = "qdrant")]
-#[doc(hidden)]
-pub use self::agents::qdrant;
 
 /// Makes a type an actor whose messages are its methods.
 ///

@@ -3,27 +3,13 @@
 //! The methods of a handle return a [`Call`], which fails with an [`Error`].
 //! A test calls [`assert_compatible`] to check that old and new nodes still understand each other.
 //!
-//! [`advanced::methods`](crate::advanced::methods) has all names of this module.
+//! Few programs meet the other names. The attribute implements [`Interface`], [`Method`], [`Dispatch`] and [`Remote`], and a
+//! program could do so by hand.
 
-mod signatures;
-
-#[doc(hidden)]
-pub use umbel_actors::methods::*;
-#[doc(inline)]
-pub use umbel_actors::methods::{Call, Classify, DurableError, Error, ErrorClass};
-
-pub use self::signatures::assert_compatible;
-
-/// Reads the target of a handle in a message. `Deserialize` for a handle calls it.
-///
-/// # Errors
-/// Returns an error outside a message to an actor, and for an entity if the node has no `Ownership`.
-pub fn read_target<'de, A: Remote, D: serde::Deserializer<'de>>(
-    from: D,
-) -> Result<Target<A>, D::Error> {
-    #[cfg(feature = "ownership")]
-    let locate = umbel_ownership::__private::locate;
-    #[cfg(not(feature = "ownership"))]
-    let locate = |_| Err("the handle of an entity needs the feature `ownership`".to_owned());
-    Target::read(from, locate)
-}
+pub use umbel_actors::methods::{
+    AnswerOf, Call, CallFuture, Classify, Declares, Deduplicates, Dispatch, DurableError,
+    Encodable, Encoding, ErrOf, Error, ErrorChain, ErrorClass, Fallible, HookResult, Interface,
+    IntoKey, Invocation, Keyed, Method, MethodError, Never, OkOf, Once, Remote, RemoteMethod,
+    RemoteReturns, Responder, Returns, ServiceError, Signatures, Target, Timed, Value, Watchable,
+    assert_compatible, encoded_default, is_default, serde,
+};

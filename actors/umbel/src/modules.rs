@@ -4,10 +4,13 @@
 //! [`AppBuilder::module`](crate::app::AppBuilder::module). A small program needs no module.
 //!
 //! The guide is `docs/guides/modules.md` in the repository.
-//!
-//! [`advanced::modules`](crate::advanced::modules) has all names of this module.
 
-#[doc(hidden)]
-pub use crate::advanced::modules::*;
-#[doc(inline)]
-pub use crate::advanced::modules::{Module, ModuleContext, Registration, Secret};
+pub use umbel_app::modules::{
+    ADMIN_ADDRESS, AdminConfig, Change, Dependents, ENVIRONMENT_PREFIX, Ended, Event, EventError,
+    EventOptions, EventStream, Events, Failure, HttpConfig, LoadError, MODULE_CHANGES, Module,
+    ModuleChange, ModuleContext, ModuleHealth, ModuleState, ModuleView, Needs, OfferError,
+    PUBLISH_WITHIN, Registration, ReplaceError, Runtime, RuntimeConfig, RuntimeOptions, Secret,
+    SectionError, UnloadError, WhenFull,
+};
+#[cfg(feature = "database")]
+pub use umbel_app::modules::{DatabaseConfig, NoDatabase};

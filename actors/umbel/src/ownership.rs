@@ -4,10 +4,15 @@
 //! [`AppBuilder::entities`](crate::app::AppBuilder::entities) one for each key.
 //!
 //! The guides are `docs/guides/entities.md` and `docs/guides/ownership.md` in the repository.
-//!
-//! [`advanced::ownership`](crate::advanced::ownership) has all names of this module.
 
-#[doc(hidden)]
-pub use crate::advanced::ownership::*;
-#[doc(inline)]
-pub use crate::advanced::ownership::{Entities, EntityContext, EntityOptions};
+pub use umbel_ownership::{
+    Entities, EntityContext, EntityOptions, Holder, KeyChanges, KeyStore, KeyStoreError, Kind,
+    Ownable, Ownership, OwnershipBuilder, OwnershipError, Placed, PlannedMove, RecoverError,
+    SharedLog, StartError, Survivor, VoterError, VoterHealth, VoterRole, VoterState,
+};
+
+pub mod entities {
+    //! The errors and hooks of entities, and their handle for a kind that is known only by its name.
+
+    pub use umbel_ownership::entities::{AnyEntities, EntityError, Parting};
+}

@@ -4,10 +4,16 @@
 //! [`AppBuilder::service`](crate::app::AppBuilder::service). A method refuses a request with a [`Failure`].
 //!
 //! The guide is `docs/guides/services.md` in the repository.
-//!
-//! [`advanced::services`](crate::advanced::services) has all names of this module.
 
-#[doc(hidden)]
-pub use crate::advanced::services::*;
-#[doc(inline)]
-pub use crate::advanced::services::{CallContext, Failure, ServiceHost};
+pub use umbel_services::{
+    BlockingHandle, BlockingServices, BreakerChange, BreakerOptions, BreakerState, Bulkhead,
+    CONFIG_BYTES_MAX, Cache, CacheOptions, Call, CallContext, CallError, CallOptions, Chain,
+    CircuitBreaker, ConfigError, ConfigFormat, Directory, DirectoryError, ENVIRONMENT_PREFIX,
+    Executed, Failure, Fallback, Figures, Flow, Follow, HANDLES_IDLE, HANDLES_MAX, Handle,
+    HandleBatch, HostOptions, Hosted, Instance, Keyed, LocalDirectory, Logging, Method, Methods,
+    Middleware, Next, Outlet, Payload, PayloadError, Placement, Policy, RateLimit, Request,
+    RequestId, ResponseTimes, Sending, Serve, ServeKeyed, Served, ServedAnswer, ServedMethod,
+    ServedReturns, Service, ServiceChild, ServiceHandle, ServiceHost, ServiceManager,
+    ServiceManagerBuilder, ServiceMessage, ServiceOptions, ServiceRef, ServiceView, ServicesConfig,
+    StartServiceError, serde_json, serve, tower,
+};

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::Command;
 use std::time::Duration;
 
-use umbel::cluster::certs::rustls::pki_types::UnixTime;
+use umbel::cluster::rustls::pki_types::UnixTime;
 use umbel::cluster::{CertificateView, CertsError, IssueOptions};
 use umbel::hosting::{CertificateWatch, Host, HostError};
 

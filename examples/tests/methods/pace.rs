@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Sleep, advance, sleep};
-use umbel::actors::{ActorRef, SpawnOptions, ractor};
+use umbel::actors::SpawnOptions;
 use umbel::durable::{Durables, MemoryStore};
 use umbel::ownership::{Entities, EntityContext, EntityOptions, Ownership};
+use umbel::ractor::{self, ActorRef};
 use umbel::services::{HostOptions, ServiceHost, ServiceManager};
 use umbel::{ActorResult, Context, Message, System};
 

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::sleep;
 use umbel::System;
+use umbel::actors::Overflow;
 use umbel::actors::wire::{Charge, Credit};
-use umbel::actors::{Overflow, Supervisor, Topic};
 use umbel::durable::{Durables, MemoryStore};
+use umbel::{Supervisor, Topic};
 
 use crate::nodes::{SECOND, nodes};
 

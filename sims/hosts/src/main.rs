@@ -27,7 +27,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use umbel::actors::Signal;
+use umbel::Signal;
 
 use crate::event::{Host, now};
 use crate::network::Network;

@@ -4,7 +4,7 @@ mod server;
 
 use std::time::Duration;
 
-use umbel::qdrant::Qdrant;
+use umbel::agents::qdrant::Qdrant;
 use umbel_agents::memory::Memory;
 use umbel_agents::*;
 use umbel_database::Database;

@@ -322,7 +322,7 @@ fn restrict(function: &mut TraitItemFn) {
     let signature = &mut function.sig;
     let bound = match typed(signature).find_map(|it| spelling::context(&it.ty).ok()?) {
         Some(Host::Actor) => Some(quote!(::umbel::Actor)),
-        Some(Host::Entity) => Some(quote!(::umbel::ownership::entities::AsyncEntity)),
+        Some(Host::Entity) => Some(quote!(::umbel::__private::AsyncEntity)),
         Some(Host::Durable) => Some(quote!(::umbel::durable::Durable)),
         _ if signature.asyncness.is_some() || !borrows_self(signature) => {
             Some(quote!(::core::marker::Sized))

@@ -102,7 +102,7 @@ fn caller(block: &Block) -> Option<TokenStream> {
     (!variants.is_empty()).then(|| {
         quote! {
             #[inline]
-            fn caller_of_call(call: &Self::Calls) -> ::core::option::Option<::umbel::actors::__private::derive::Caller> {
+            fn caller_of_call(call: &Self::Calls) -> ::core::option::Option<::umbel::__private::derive::Caller> {
                 match call {
                     #(#calls::#variants(_, responder) => responder.__caller(),)*
                     _ => ::core::option::Option::None,
@@ -121,7 +121,7 @@ fn only_reads(method: &Method) -> bool {
 /// Returns `Interface::access_of_call`, if any method only reads.
 fn access(block: &Block) -> Option<TokenStream> {
     let calls = block.named("Calls");
-    let access = quote!(::umbel::actors::__private::derive::Access);
+    let access = quote!(::umbel::__private::derive::Access);
     let readers = block.methods.iter().filter(|it| only_reads(it));
     let arms: Vec<_> = readers
         .map(|method| {

@@ -54,7 +54,7 @@ fn events(block: &Block, event: &Type) -> TokenStream {
         Err(why) => return why.into_compile_error(),
     };
     let (handle, quiet) = (block.named("Ref"), quiet());
-    let events = at(event.span(), quote!(::umbel::durable::events_by));
+    let events = at(event.span(), quote!(::umbel::__private::events_by));
     quote! {
         #quiet
         impl #handle {
@@ -71,7 +71,7 @@ fn events(block: &Block, event: &Type) -> TokenStream {
 
 /// Returns the constant with the type of the recorded events, unless it has its default.
 fn event_constant(name: TokenStream, event: Option<TokenStream>) -> Option<TokenStream> {
-    let of = quote!(::core::option::Option<::umbel::durable::EventType>);
+    let of = quote!(::core::option::Option<::umbel::__private::EventType>);
     event.map(|event| quote!(const #name: #of = #event;))
 }
 
@@ -146,7 +146,7 @@ fn dispatch(block: &Block, owner: &TokenStream) -> Dispatch {
         let (variant, returns, span) = (method.variant(), method.returns(), method.answer.span());
         let call = method.call(block, owner, &actor);
         let pattern = at(span, quote!(#stored::#variant(arguments)));
-        let answer = at(span, quote!(::umbel::durable::answer_by::<#returns, _>));
+        let answer = at(span, quote!(::umbel::__private::answer_by::<#returns, _>));
         let error = at(span, error_in_answer());
         quote_spanned!(span=> #pattern => { let answer = #call; #answer(#error, answer, context) })
     });
@@ -159,7 +159,7 @@ fn dispatch(block: &Block, owner: &TokenStream) -> Dispatch {
         message: quote!(#stored),
         is_pure: quote!(#is_pure),
         event: block.options.event.as_ref().map(
-            |it| quote!(::core::option::Option::Some(::umbel::durable::EventType::of::<#it>())),
+            |it| quote!(::core::option::Option::Some(::umbel::__private::EventType::of::<#it>())),
         ),
         run: quote!(match message { #(#runs)* }),
         is_reader: quote!(match *message { #(#readers)* }),
@@ -175,7 +175,7 @@ fn of_trait(block: &Block) -> TokenStream {
     let (durable, quiet) = (quote!(::umbel::durable), quiet());
     quote_spanned! {ident.span()=>
         #quiet
-        impl<__T: #ident + #durable::Durable> #durable::DurableDispatch<__T> for #subject {
+        impl<__T: #ident + #durable::Durable> ::umbel::__private::DurableDispatch<__T> for #subject {
             const IS_PURE: bool = #is_pure;
             #event
 
@@ -197,7 +197,7 @@ fn of_trait(block: &Block) -> TokenStream {
 fn of_implementation(block: &Block, actor: &Type) -> TokenStream {
     let (span, quiet) = (block.ident.span(), quiet());
     let subject = at(span, &block.subject);
-    let of_trait = quote_spanned!(span=> <#subject as ::umbel::durable::DurableDispatch<Self>>);
+    let of_trait = quote_spanned!(span=> <#subject as ::umbel::__private::DurableDispatch<Self>>);
     let dispatch = Dispatch {
         message: quote_spanned!(span=> <#subject as ::umbel::durable::DurableInterface>::Stored),
         is_pure: quote_spanned!(span=> #of_trait::IS_PURE),

@@ -21,7 +21,7 @@ fn dispatch(block: &Block) -> TokenStream {
         Form::Trait => {
             let (ident, (_, with, _)) = (&block.ident, block.generics.split_for_impl());
             let host = match block.host {
-                Some(Host::Entity) => quote!(::umbel::ownership::entities::AsyncEntity),
+                Some(Host::Entity) => quote!(::umbel::__private::AsyncEntity),
                 Some(_) => quote!(::umbel::Actor),
                 None => send.clone(),
             };
@@ -134,7 +134,7 @@ fn as_entity(block: &Block, actor: &Type, entity: &Entity) -> TokenStream {
         hooks.map(|(name, reason)| hook(block, name, &quote!(#reason context: &mut #context)));
     quote_spanned! {block.ident.span()=>
         #quiet
-        impl #of #entities::AsyncEntity for #actor #such {
+        impl #of ::umbel::__private::AsyncEntity for #actor #such {
             type Key = #key;
             type Message = ::umbel::methods::Invocation<#subject>;
             type Resources = #resources;

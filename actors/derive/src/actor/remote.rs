@@ -82,7 +82,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         #quiet
         impl<'de> #serde::Deserialize<'de> for #handle {
             fn deserialize<__D: #serde::Deserializer<'de>>(from: __D) -> #result<Self, __D::Error> {
-                ::umbel::methods::read_target(from).map(Self)
+                ::umbel::__private::read_target(from).map(Self)
             }
         }
     }

@@ -55,7 +55,7 @@ fn keyed(block: &Block) -> TokenStream {
         methods.extend(here(request(block, method)));
         methods.extend(here(quote! {
             #quiet
-            impl #services::__private::KeyedMethod<#subject> for #ident {
+            impl ::umbel::__private::KeyedMethod<#subject> for #ident {
                 const HAS_EFFECTS: bool = #has_effects;
                 type Arguments = #arguments;
 
@@ -73,12 +73,12 @@ fn keyed(block: &Block) -> TokenStream {
             }
         });
     }
-    let list = quote!(#services::Methods<#services::__private::Keyed<Self>>);
+    let list = quote!(#services::Methods<#services::Keyed<Self>>);
     quote! {
         #methods
 
         #quiet
-        impl #services::__private::ServeKeyed for #subject {
+        impl #services::ServeKeyed for #subject {
             fn methods(methods: #list) -> #list {
                 #additions
                 methods

@@ -3,8 +3,9 @@
 use futures_util::future::join_all;
 use tokio::time::Instant;
 use umbel::durable::DurableError::{Failed, Unavailable};
+use umbel::durable::Options;
 use umbel::durable::store::shard_of;
-use umbel::durable::{Options, TURN_ITEMS_MAX, VALUE_BYTES_MAX};
+use umbel_durable::{TURN_ITEMS_MAX, VALUE_BYTES_MAX};
 
 use crate::bench::{Bench, until};
 use crate::script::Step::{After, Record, Sleep};

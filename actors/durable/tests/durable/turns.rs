@@ -3,7 +3,8 @@
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use umbel::durable::DurableError::{Failed, IdReused, Invalid};
-use umbel::durable::{KEY_BYTES_MAX, Options, StartError};
+use umbel::durable::{Options, StartError};
+use umbel_durable::KEY_BYTES_MAX;
 
 use crate::bench::{Bench, until};
 use crate::script::Step::{Delete, Fail, Panic, Record, Sleep};

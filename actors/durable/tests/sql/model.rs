@@ -9,7 +9,8 @@ use umbel::durable::store::{
     Commit, Committed, EventRow, Fence, KeyRead, LIST_BYTES, Listing, NewReceipt, Place, Posted,
     Read, Receipt, SHARDS, State, Sweep, Tables, Waiting, shard_of, shards,
 };
-use umbel::durable::{SqlStore, Store, StoreError, VALUE_BYTES_MAX, Which};
+use umbel::durable::{SqlStore, Store, StoreError, Which};
+use umbel_durable::VALUE_BYTES_MAX;
 
 use crate::calls::{KIND, all_mail, plain};
 use crate::dice::{Dice, KINDS};

@@ -8,7 +8,8 @@ use umbel::durable::store::{
     ALL_KEYS, Commit, Committed, Heads, LIST_BYTES, Mail, NEVER, NewReceipt, Posted, Read, Receipt,
     Share, Waiting, shard_of,
 };
-use umbel::durable::{Store, StoreError, VALUE_BYTES_MAX, Which};
+use umbel::durable::{Store, StoreError, Which};
+use umbel_durable::VALUE_BYTES_MAX;
 
 use crate::calls::{KIND, all_mail, mail, plain, trace};
 use crate::dice::{Dice, KINDS};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use umbel::actors::__private::methods::class_of_durable;
 use umbel::durable::store::{Commit, Forgotten, Mail, NewReceipt, Posted, Receipt, State};
 use umbel::durable::{DurableError, Options, Store, StoreError};
 use umbel::methods::{Error, ErrorClass};
+use umbel_actors::__private::methods::class_of_durable;
 use umbel_testkit::until;
 
 use crate::account::Bank;

@@ -15,7 +15,8 @@ use umbel::http::axum::extract::FromRequestParts;
 use umbel::http::axum::http::Request;
 use umbel::http::axum::response::IntoResponse;
 use umbel::http::{LastEventId, Problem, SseResponse, sse};
-use umbel::live::{FeedError, Progress, Recorded, Start};
+use umbel::live::{FeedError, Recorded, Start};
+use umbel_actors::live::Progress;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -29,7 +29,8 @@ pub const ENVIRONMENT_PREFIX: &str = "UMBEL_RUNTIME_";
 /// for each module. It is read from a file and from environment variables.
 ///
 /// ```
-/// use umbel::modules::{ConfigFormat, RuntimeConfig};
+/// use umbel::modules::RuntimeConfig;
+/// use umbel::services::ConfigFormat;
 ///
 /// let config = r#"
 ///     run = ["catalog", "ordering"]        # default: all registered modules
@@ -42,7 +43,7 @@ pub const ENVIRONMENT_PREFIX: &str = "UMBEL_RUNTIME_";
 /// "#;
 /// let variables = [("UMBEL_RUNTIME_MODULES__ORDERING__MOST_ITEMS".into(), "10".into())];
 /// RuntimeConfig::parse(config, ConfigFormat::Toml, variables)?;
-/// # Ok::<(), umbel::modules::ConfigError>(())
+/// # Ok::<(), umbel::services::ConfigError>(())
 /// ```
 ///
 /// A variable has a module's name in upper case, with `_` for `-`: `MY_SHOP` for `my-shop`. Unknown

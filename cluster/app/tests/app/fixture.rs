@@ -9,7 +9,8 @@ use umbel::App;
 use umbel::app::AppBuilder;
 use umbel::cluster::{NodeBuilder, NodeConfig};
 use umbel::database::DatabaseUrl;
-use umbel::modules::{ConfigFormat, DatabaseConfig, RuntimeConfig, RuntimeOptions};
+use umbel::modules::{DatabaseConfig, RuntimeConfig, RuntimeOptions};
+use umbel::services::ConfigFormat;
 
 /// A guard against hanging. No test waits for it.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(180);

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use umbel::actors::codec::{self, Limits};
 use umbel::app::AppBuilder;
 use umbel::database::{Database, Migration, sqlx};
 use umbel::durable::{DurableError, Failure, ProjectError, StoreError, serve};
@@ -15,6 +14,7 @@ use umbel::http::axum::http::StatusCode;
 use umbel::methods::Error;
 use umbel::services::{CallError, ServiceHost, ServiceManager};
 use umbel::{App, System};
+use umbel_actors::codec::{self, Limits};
 use umbel_testkit::postgres::Server;
 
 use crate::fixture::{self, PATIENCE, stop};

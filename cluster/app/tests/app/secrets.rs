@@ -10,9 +10,10 @@ use tempfile::tempdir;
 use umbel::agents::ToolSource;
 use umbel::agents::mcp::{Mcp, McpServer, Pins};
 use umbel::agents::models::OpenAi;
-use umbel::cluster::certs::{Authority, Credentials, IssueOptions, Overwrite};
+use umbel::cluster::{Authority, Credentials, IssueOptions, Overwrite};
 use umbel::http::Bearer;
-use umbel::modules::{ConfigFormat, RuntimeConfig};
+use umbel::modules::RuntimeConfig;
+use umbel::services::ConfigFormat;
 use umbel_cluster::__private::SecretRoots;
 use umbel_testkit::log::Warnings;
 

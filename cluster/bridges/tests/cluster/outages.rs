@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use umbel::cluster::{Identity, MemoryNetwork};
 use umbel::durable::{MemoryStore, Store, StoreLog};
-use umbel::ownership::{Entities, Entity, EntityContext, EntityOptions, Ownership};
+use umbel::ownership::{Entities, EntityContext, EntityOptions, Ownership};
 use umbel::{Actor, ActorResult, AskError, Context, Exit, Message, Node, Reply};
+use umbel_ownership::Entity;
 use umbel_testkit::until;
 
 use crate::switch::Switch;

@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use umbel::durable::Home;
 use umbel::live::Start;
-use umbel::ownership::entities::{AsyncEntity, EntityError};
+use umbel::ownership::entities::EntityError;
 use umbel::ownership::{EntityContext, EntityOptions};
 use umbel::{ActorResult, Message, Reply};
 use umbel_actors::TraceContext;
 use umbel_durable::__private::{Outcome, Request, Scope};
 use umbel_durable::Which;
+use umbel_ownership::entities::AsyncEntity;
 
 use crate::nodes::{Cluster, Member};
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
+use umbel::agents::cluster_agents::ClusterAgents;
 use umbel::agents::trail::Query;
 use umbel::agents::{
     Action, Agent, Agents, AgentsConfig, Condition, FileSessions, Prompt, Sealing,
 };
-use umbel::cluster_agents::ClusterAgents;
 use umbel_cluster::protocol::Identity;
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Permission};
 use umbel_ownership::Ownership;

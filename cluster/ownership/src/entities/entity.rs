@@ -33,7 +33,8 @@ use super::instance::{EntityError, Parting};
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
-/// use umbel::ownership::entities::{AsyncEntity, EntityError};
+/// use umbel::ownership::entities::EntityError;
+/// use umbel_ownership::entities::AsyncEntity;
 /// use umbel::ownership::{Entities, EntityContext};
 /// use umbel::{ActorResult, AskError, Message, Reply};
 ///

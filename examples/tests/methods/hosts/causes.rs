@@ -1,7 +1,7 @@
 //! The causes of a method's error, after its caller has passed it on by `?`.
 
-use umbel::actors::__private::methods::class_of_durable;
 use umbel::methods::{DurableError, Error, ErrorClass};
+use umbel_actors::__private::methods::class_of_durable;
 
 use super::manual::{BOTH, assert_everywhere, assert_row};
 use super::subject::{Handle, on};

@@ -86,7 +86,7 @@ impl umbel::actors::RemoteMessage for Unmarked {}
 
 struct Tally(u8);
 
-impl umbel::actors::simple::Actor for Tally {
+impl umbel::Actor for Tally {
     type Message = Unmarked;
 
     async fn handle(&mut self, message: Unmarked, _: &mut Context<Self>) -> ActorResult {

@@ -1,12 +1,12 @@
 //! A subject on one of the hosts, and a caller on the same node or on another one.
 
 use tokio::time::{Instant, sleep};
-use umbel::actors::{Strategy, Supervisor};
 use umbel::cluster::ClusterDirectory;
 use umbel::durable::{Durables, MemoryStore};
 use umbel::ownership::{EntityOptions, Ownership};
 use umbel::services::{ServiceManager, serve};
 use umbel::{Node, System};
+use umbel::{Strategy, Supervisor};
 
 use super::subject::{Handle, Stored, Volatile, VolatileRef, on};
 use crate::nodes::{SECOND, nodes, owners};

@@ -4,13 +4,14 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout};
-use umbel::actors::wire::{
+use umbel::actors::Watch;
+use umbel::live::FeedError;
+use umbel::{Address, System};
+use umbel_actors::codec;
+use umbel_actors::wire::{
     self, ActorPath, Answers, Deliver, Encode, Imported, Pending, Route, RouteError, Wire,
     WireError,
 };
-use umbel::actors::{Watch, codec};
-use umbel::live::FeedError;
-use umbel::{Address, System};
 
 use super::{GaugeRef, OtherRef};
 use crate::nodes::SECOND;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
-use umbel::ownership::{Entities, Entity, EntityContext, EntityOptions, Ownership};
+use umbel::__private::Entity;
+use umbel::ownership::{Entities, EntityContext, EntityOptions, Ownership};
 use umbel::{AskError, Message, Reply};
 
 use super::event::{Event, Receipt};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, stream};
-use umbel::durable::__private::{Origin, observed};
 use umbel::durable::store::{EventRow, SHARDS};
 use umbel::durable::{Durables, Failure, SqlStore, Store, Turn};
 use umbel::live::Start;
+use umbel_durable::__private::{Origin, observed};
 use umbel_sims::{Host, Plan, World};
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
@@ -91,7 +91,7 @@ fn the_feeds_of_applications_have_all_events_under_faults() {
 
     use umbel::live::FeedError;
 
-    async fn start(host: Host, seen: Arc<[AtomicU64; 2]>) -> Result<umbel::cluster::Node, Failure> {
+    async fn start(host: Host, seen: Arc<[AtomicU64; 2]>) -> Result<umbel::Node, Failure> {
         let app = host.app(umbel::App::builder("rooms").durable::<Room>()).await?;
         assert!(app.store().feed_probe().is_some());
         let room = app.get::<Room>("a");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
-use umbel::cluster::transport::{Connection, Listener, Transport, TransportError};
+use umbel::cluster::{Connection, Listener, Transport, TransportError};
 use umbel::cluster::{Identity, MemoryNetwork};
 use umbel::durable::store::{
     Backlog, Claimed, Commit, Committed, EventRows, KeyEvents, KeyRead, Listing, Read, SHARDS,

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use umbel::actors::codec::{self, Limits};
 use umbel::{Reply, System};
+use umbel_actors::__private::signatures::Record;
+use umbel_actors::codec::{self, Limits};
 
-use super::super::record::Record;
 use super::review;
 
 /// One version of `Account`.

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use umbel::actors::codec::{self, Limits};
+use umbel_actors::__private::signatures::Role;
+use umbel_actors::codec::{self, Limits};
+use umbel_actors::shapes::shape::Type;
+use umbel_actors::shapes::trace;
 
-use super::super::record::Role;
-use super::super::shape::Type;
-use super::super::trace;
 use super::{record, review};
 
 /// One version of a type.

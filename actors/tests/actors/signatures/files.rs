@@ -4,9 +4,8 @@ use std::fs;
 
 use serde::{Deserialize, Serialize};
 use umbel::Reply;
+use umbel_actors::__private::signatures::{Record, check, parse};
 
-use super::super::record::Record;
-use super::super::{check, text};
 use super::review;
 
 /// A file of version 1. It never changes.
@@ -48,7 +47,7 @@ impl Account {
 
 #[test]
 fn a_file_of_version_1_is_read_and_written_as_ever() {
-    let review = review(&text::parse(FIXTURE).unwrap(), &Record::of::<Account>(), &[]);
+    let review = review(&parse(FIXTURE).unwrap(), &Record::of::<Account>(), &[]);
     assert_eq!((review.breaks, review.updates), (vec![], vec![]));
     assert_eq!(review.next.to_string(), FIXTURE.replace("\r\n", "\n"));
 }
@@ -62,13 +61,13 @@ fn line_endings_indentation_and_a_byte_order_mark_have_no_meaning() {
         plain.replace("  ", "\t").replace('\n', " \n\n"),
         format!("\u{feff}{}", plain.trim_end()),
     ] {
-        assert_eq!(text::parse(&variant), text::parse(FIXTURE));
+        assert_eq!(parse(&variant), parse(FIXTURE));
     }
 }
 
 #[test]
 fn a_damaged_file_is_refused_with_its_line_and_never_panics() {
-    let why = |text: &str| text::parse(text).unwrap_err();
+    let why = |text: &str| parse(text).unwrap_err();
     assert!(why("").contains("does not begin with `umbel-signatures`"));
     assert!(why(&FIXTURE.replacen('1', "2", 1)).contains("upgrade Umbel"));
     let conflict = why(&FIXTURE.replace("method fax", "<<<<<<< HEAD\nmethod fax"));
@@ -81,8 +80,7 @@ fn a_damaged_file_is_refused_with_its_line_and_never_panics() {
     let current = Record::of::<Account>();
     for at in 0..FIXTURE.len() {
         for damage in ["", "\"", "é"] {
-            if let Ok(record) = text::parse(&[&FIXTURE[..at], damage, &FIXTURE[at + 1..]].concat())
-            {
+            if let Ok(record) = parse(&[&FIXTURE[..at], damage, &FIXTURE[at + 1..]].concat()) {
                 review(&record, &current, &[]);
             }
         }

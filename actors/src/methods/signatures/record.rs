@@ -3,25 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use umbel_actors::methods::{Remote, RemoteMethod, Returns, Signatures};
-
 use super::shape::{Type, word};
 use super::trace;
+use crate::methods::{Remote, RemoteMethod, Returns, Signatures};
 
 /// The methods of an interface. All names are [words](word).
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Record {
-    pub(super) interface: String,
-    pub(super) methods: BTreeMap<String, Signature>,
+pub struct Record {
+    /// The name of the interface.
+    pub interface: String,
+    /// The methods by their names.
+    pub methods: BTreeMap<String, Signature>,
 }
 
 /// One method.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Signature {
+pub struct Signature {
     pub(super) is_removed: bool,
     /// The ways in which its versions answer.
     pub(super) manners: BTreeSet<Manner>,
-    pub(super) values: BTreeMap<Role, Value>,
+    /// The arguments, the answer and the error.
+    pub values: BTreeMap<Role, Value>,
 }
 
 /// The way in which a method answers.
@@ -33,24 +35,29 @@ pub(super) struct Manner {
 
 /// The part that a value plays in a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub enum Role {
+    /// An argument, with its name.
     Argument(String),
+    /// The answer.
     Answer,
+    /// The error.
     Error,
 }
 
 /// An argument, an answer or an error.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Value {
-    pub(super) of: Type,
+pub struct Value {
+    /// The type of the value.
+    pub of: Type,
     /// The encoding of the default in hexadecimal, if the argument has `#[default]`.
-    pub(super) default: Option<String>,
-    pub(super) is_removed: bool,
+    pub default: Option<String>,
+    /// Whether only earlier versions have the value.
+    pub is_removed: bool,
 }
 
 impl Record {
     /// Returns the record of this version of `A`.
-    pub(super) fn of<A: Remote>() -> Self {
+    pub fn of<A: Remote>() -> Self {
         let mut record = Self { interface: word(A::NAME), methods: BTreeMap::new() };
         A::describe(&mut record);
         record

@@ -9,9 +9,9 @@ use std::time::{Duration, SystemTime};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use umbel::{Address, Recipient, Reply};
+use umbel_actors::__private::signatures::Role;
+use umbel_actors::shapes::trace;
 
-use super::super::record::Role;
-use super::super::trace;
 use super::{record, review};
 
 /// Returns a shape and its definitions as one line. Also checks that the type fits itself.

@@ -1,24 +1,21 @@
 //! The test that an interface still fits its earlier versions.
 //!
-//! A `record` has the shapes of all methods, which `umbel-shapes` finds, and `text` is its file. `review` compares
+//! A `record` has the shapes of all methods, which [`trace`] finds, and `text` is its file. `review` compares
 //! two records, and `difference` two shapes.
 
 mod difference;
-mod record;
-mod review;
-#[cfg(test)]
-mod tests;
-mod text;
+pub(crate) mod record;
+pub(crate) mod review;
+pub(crate) mod text;
 
 use std::io::ErrorKind;
 use std::path::Path;
 use std::{env, fs};
 
-use umbel_actors::methods::Remote;
-use umbel_actors::shapes::{shape, trace};
-
 use self::record::Record;
 use self::review::Review;
+use crate::methods::Remote;
+use crate::shapes::{shape, trace};
 
 const VARIABLE: &str = "UMBEL_SIGNATURES";
 
@@ -62,7 +59,7 @@ pub fn assert_compatible<A: Remote>(file: impl AsRef<Path>) {
 }
 
 /// Compares `current` with the file. `setting` is the value of the environment variable.
-fn check(current: &Record, file: &Path, setting: &str) -> Result<(), String> {
+pub fn check(current: &Record, file: &Path, setting: &str) -> Result<(), String> {
     let (accepted, name) = (accepted(setting)?, file.display());
     let unreadable = |why: String| format!("cannot read {name}: {why}");
     let review = match fs::read_to_string(file) {

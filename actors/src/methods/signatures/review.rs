@@ -8,13 +8,13 @@ use super::record::{Manner, Record, Role, Signature, Value};
 use super::shape::join;
 
 /// The result of comparing a version with the record of the earlier ones.
-pub(super) struct Review {
+pub struct Review {
     /// The breaking changes that were not accepted: the interface or method, and the explanation.
-    pub(super) breaks: Vec<(String, String)>,
+    pub breaks: Vec<(String, String)>,
     /// The changes that the record lacks.
-    pub(super) updates: Vec<String>,
+    pub updates: Vec<String>,
     /// The record with all changes.
-    pub(super) next: Record,
+    pub next: Record,
 }
 
 /// The changes of one method, or of the interface's name.
@@ -34,7 +34,7 @@ impl Review {
     }
 
     /// Reviews a version. `accepted` has the subjects that may break, such as `Account::withdraw`.
-    pub(super) fn of(recorded: &Record, current: &Record, accepted: &[&str]) -> Self {
+    pub fn of(recorded: &Record, current: &Record, accepted: &[&str]) -> Self {
         let (was, is) = (&recorded.interface, &current.interface);
         let mut review = Self { breaks: Vec::new(), updates: Vec::new(), next: current.clone() };
         let mut all = vec![(is.clone(), Changes::default())];

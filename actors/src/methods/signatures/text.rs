@@ -47,7 +47,7 @@ impl fmt::Display for Record {
 }
 
 /// Reads a file.
-pub(super) fn parse(text: &str) -> Result<Record, String> {
+pub fn parse(text: &str) -> Result<Record, String> {
     let mut parser = Parser { tokens: tokens(text), line: 1, used: Vec::new() };
     if !parser.eat(FORMAT) {
         return Err(format!(
