@@ -283,10 +283,6 @@ impl Mutant {
     ];
 
     /// The mutants of the application of modules.
-    pub const OF_MODULES: [Self; 3] = [Self::Abrupt, Self::Rash, Self::Leftover];
-
-    /// All mutants of the application of modules: [`OF_MODULES`](Self::OF_MODULES) and later
-    /// additions.
     pub const OF_RELOAD: [Self; 4] = [Self::Abrupt, Self::Rash, Self::Leftover, Self::DropsEvents];
 
     /// The mutants of the application of owned actors under faults.
