@@ -130,12 +130,7 @@ impl Modules {
 
     /// Returns the items, modules and crates that have a public, documented path in `module`.
     pub(crate) fn exports(&self, module: &str) -> BTreeSet<String> {
-        self.exports_outside(module, &[])
-    }
-
-    /// Returns the exports of `module`, without looking into the modules in `closed`.
-    pub(crate) fn exports_outside(&self, module: &str, closed: &[&str]) -> BTreeSet<String> {
-        let mut found: BTreeSet<_> = closed.iter().map(|it| (*it).to_owned()).collect();
+        let mut found = BTreeSet::new();
         let mut waiting = vec![module.to_owned()];
         while let Some(path) = waiting.pop() {
             let is_new = found.insert(path.clone());

@@ -1,7 +1,8 @@
 //! A program that depends only on `umbel` can name each type that it meets, and paste each example.
+//! It can name only what `exports.txt` lists.
 
 mod examples;
-mod front;
+mod list;
 mod names;
 
 use std::collections::BTreeSet;
@@ -125,5 +126,5 @@ impl Visit<'_> for Shown {
 #[test]
 fn a_program_that_depends_only_on_umbel_can_name_every_type_and_paste_every_example() {
     let modules = Modules::read(|_| true);
-    none(&[names::check(&modules), examples::check(&modules), front::check(&modules)].concat());
+    none(&[names::check(&modules), examples::check(&modules), list::check(&modules)].concat());
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::faces;
 use crate::modules::{Modules, crate_of};
 
-/// The crates that signatures name although `umbel` does not export them, with the reason.
+/// The crates and traits that signatures name although `umbel` does not export them, with the reason.
 const NOT_EXPORTED: &[(&str, &str)] = &[
     ("std", "every program has it"),
     ("proc_macro", "only the compiler calls a macro"),
@@ -13,6 +13,12 @@ const NOT_EXPORTED: &[(&str, &str)] = &[
     ("schemars", "its derive needs it as a dependency of the program"),
     ("thiserror", "only its derive is imported, under the name of the trait `std::error::Error`"),
     ("http", "it is `umbel::http::axum::http`, and its own name is taken by `umbel::http`"),
+    (
+        "umbel_derive::Message",
+        "this derive only shares the name of the trait, and `umbel` has its own",
+    ),
+    ("umbel_ownership::entities::entity::Entity", "`#[actor(entity)]` makes an entity"),
+    ("umbel_ownership::entities::entity::AsyncEntity", "`#[actor(entity)]` implements it"),
 ];
 
 pub(super) fn check(modules: &Modules) -> Vec<String> {
