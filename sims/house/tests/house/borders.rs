@@ -33,7 +33,6 @@ const BELOW: &[(&str, &[&str])] = &[
 
 /// Modules that their siblings do not import.
 const ON_TOP: &[&str] = &[
-    "umbel_actors::shapes",
     "umbel_agents::memory",
     "umbel_agents::models",
     "umbel_app::modules::cluster",
