@@ -427,7 +427,7 @@ impl NodeBuilder {
             if let Some(options) = observe {
                 let runtime = threads.add_observer().unwrap_or(control);
                 let _entered = runtime.enter();
-                observe::start(&node, &coordinator, options);
+                observation::start(&node, &coordinator, options);
             }
             threads.end_with(system.clone());
             // Cannot fail: the mailbox is empty and its actor is running.

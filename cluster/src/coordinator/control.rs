@@ -6,7 +6,7 @@ use umbel_actors::__private::deadlock;
 use super::Turn;
 use crate::lane::{ControlMessage, ControlSender, LaneHost};
 use crate::protocol::{Control, LinkEnd, LinkId, PeersInput, Reason, RegistryInput, ReplicaError};
-use crate::{observe, presence};
+use crate::{observation, presence};
 
 impl Turn<'_> {
     pub(super) fn control(&mut self, id: LinkId, message: ControlMessage) {
@@ -21,7 +21,7 @@ impl Turn<'_> {
                 return self.stepped(id, context.interests.received(&from, announcement));
             }
             ControlMessage::Packet(extension, packet)
-                if extension.as_str() == observe::EXTENSION =>
+                if extension.as_str() == observation::EXTENSION =>
             {
                 context.observer_packet(&from, &packet);
                 return self.stepped(id, Ok(()));

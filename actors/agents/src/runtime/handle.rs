@@ -317,7 +317,7 @@ impl AgentRef {
     }
 
     pub(crate) fn delegates(&self) -> Vec<Self> {
-        let may_delegate = self.key().matches('~').count() < HOPS_MAX.into();
+        let may_delegate = self.key().matches('~').count() < usize::from(HOPS_MAX);
         self.kind
             .agent
             .reached(Action::Delegate)

@@ -141,7 +141,8 @@ pub(crate) fn tree(trail: &Trail, name: &str) -> Supervisor {
 
 impl Trail {
     /// Ends the writer, whichever handles are left, and waits for that. Call [`Self::sync`] first.
-    pub(crate) async fn close(&self) {
+    #[doc(hidden)]
+    pub async fn close(&self) {
         self.0.closing.notify_one();
         self.uncounted().join().await;
     }
