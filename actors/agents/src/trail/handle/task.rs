@@ -24,7 +24,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(250);
 const ANCHOR_EVERY: Duration = Duration::from_secs(1);
 const PRUNE_EVERY: Duration = Duration::from_secs(3600);
 
-/// The delay before a restart. It keeps each child of a [`tree`] below the limit.
+/// The delay before a restart. It keeps each child of the trail's supervisor below the limit.
 pub const RESTART_AFTER: Backoff =
     Backoff::exponential(Duration::from_millis(100), Duration::from_secs(5));
 
