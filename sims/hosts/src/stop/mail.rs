@@ -153,6 +153,24 @@ pub(super) fn check_waiting(mail: &[Stored]) -> Result<()> {
     Ok(())
 }
 
+/// Checks that the old rows have a mark of each sort, because the migration would otherwise have nothing to do.
+pub(super) fn check_marked(mail: &[Stored]) -> Result<()> {
+    let any = |has_mark: fn(&Stored) -> bool, fact: &str| {
+        require(mail.iter().any(has_mark), &format!("no row is marked as {fact}: {mail:?}"))
+    };
+    any(|it| it.message.ends_with('\n'), "traced")?;
+    any(|it| it.message.contains(" \n") && it.meta["buffered"] == true, "buffered")?;
+    any(|it| it.error.starts_with("postponed for "), "postponed")?;
+    any(|it| it.error != it.unmarked().error, "crashed")
+}
+
+/// Checks that only the parked letters and the next ticks are left, because any other row could still run.
+pub(super) fn check_left(mail: &[Stored]) -> Result<()> {
+    let left: Vec<_> = mail.iter().filter(|it| !Group::Parked.has(it)).collect();
+    let holds = left.iter().map(|it| it.key.clone()).eq(Group::Clock.keys());
+    require(holds, &format!("the mail is not one tick of each clock: {left:?}"))
+}
+
 /// Checks that the rows of some groups have lost their marks, and have kept all else.
 pub(super) fn check_migrated(old: &[Stored], new: &[Stored], groups: &[Group]) -> Result<()> {
     for group in groups {

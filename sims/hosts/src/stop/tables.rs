@@ -19,6 +19,8 @@ const MAIL: &str =
 /// These return a query for the rows of each table as texts, and one for the definitions.
 const DUMPS_OF_POSTGRES: &str = "SELECT format('SELECT %L || it::text FROM %I it', tablename, tablename)
     FROM pg_tables WHERE schemaname = current_schema()
+    UNION ALL SELECT 'SELECT (table_name, column_name, data_type, column_default)::text FROM information_schema.columns WHERE table_schema = current_schema()'
+    UNION ALL SELECT 'SELECT indexdef FROM pg_indexes WHERE schemaname = current_schema()'
     UNION ALL SELECT 'SELECT pg_get_functiondef(oid) FROM pg_proc WHERE pronamespace = current_schema()::regnamespace'";
 const DUMPS_OF_SQLITE: &str = "SELECT printf('SELECT %Q || %s FROM [%s]', t.name, group_concat('quote([' || c.name || '])', ' || '), t.name)
     FROM sqlite_schema t, pragma_table_info(t.name) c WHERE t.type = 'table' GROUP BY t.name
@@ -72,6 +74,8 @@ impl Tables {
     }
 
     /// Returns all rows of all tables, and the definitions, as sorted texts.
+    ///
+    /// No migration may run meanwhile, because it takes a reader of `umbel_shard` for an old node.
     pub(super) async fn dump(&self) -> Result<Vec<String>> {
         let is_postgres = self.0.kind() == DatabaseKind::Postgres;
         let queries = if is_postgres { DUMPS_OF_POSTGRES } else { DUMPS_OF_SQLITE };

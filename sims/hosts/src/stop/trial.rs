@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use umbel::database::Database;
 
 use super::hold::Hold;
-use super::mail::{self, Group, Stored};
+use super::mail::{self, Group};
 use super::require;
 use super::site::{Build, Deployment, STRANGER, Site};
 use super::tables::{Tables, Wallet};
@@ -36,9 +36,10 @@ pub(super) async fn carry_out(site: &mut Site) -> Result<()> {
     site.stop_all().await?;
     let (old_mail, old_wallets) = (tables.mail().await?, tables.wallets().await?);
     mail::check_waiting(&old_mail)?;
+    mail::check_marked(&old_mail)?;
     println!("  the old nodes have stopped, with {} rows of mail", old_mail.len());
 
-    kill_during_the_migration(site, tables, &old_mail).await?;
+    kill_during_the_migration(site, tables).await?;
     let resting = [Group::Parked, Group::Crashed, Group::Dead, Group::Reminded];
     mail::check_migrated(&old_mail, &tables.mail().await?, &resting)?;
     site.spawn(STRANGER, Build::Old)?;
@@ -50,7 +51,9 @@ pub(super) async fn carry_out(site: &mut Site) -> Result<()> {
     let inboxes = tables.inboxes().await?;
     mail::check_delivered(&inboxes)?;
     mail::check_clocks(&inboxes, Build::New)?;
-    mail::check_migrated(&old_mail, &tables.mail().await?, &[Group::Parked])?;
+    let new_mail = tables.mail().await?;
+    mail::check_migrated(&old_mail, &new_mail, &[Group::Parked])?;
+    mail::check_left(&new_mail)?;
     check_wallets(&old_wallets, &tables.wallets().await?)?;
     println!("  all mail, ticks and deposits have run once, and the postponed mail still waits");
     refuse_an_old_node(site, tables).await
@@ -119,12 +122,9 @@ async fn store_work(site: &mut Site, tables: &Tables) -> Result<()> {
 }
 
 /// Starts the new nodes. One is killed in the last statement of its migration, while the others wait for it.
-async fn kill_during_the_migration(
-    site: &mut Site,
-    tables: &Tables,
-    old_mail: &[Stored],
-) -> Result<()> {
+async fn kill_during_the_migration(site: &mut Site, tables: &Tables) -> Result<()> {
     let (&first, others) = site.hosts().split_first().expect("a site has a host");
+    let dump = tables.dump().await?;
     let hold = Hold::place(tables).await?;
     site.spawn(first, Build::New)?;
     site.until(async || require(hold.is_reached(tables).await?, "no migration is held")).await?;
@@ -141,9 +141,10 @@ async fn kill_during_the_migration(
     site.kill(first).await?;
     hold.release(tables).await?;
     // On PostgreSQL, this read waits for the end of the killed node's session.
-    require(tables.mail().await? == old_mail, "the killed migration has changed the mail")?;
+    tables.mail().await?;
     require(tables.version().await? == OLD_VERSION, "the kill has come after the migration")?;
-    println!("  {first} was killed during its migration, which has changed no mail");
+    require(tables.dump().await? == dump, "the killed migration has changed the database")?;
+    println!("  {first} was killed during its migration, which has changed nothing");
     for &host in others {
         site.resume(host)?;
     }
@@ -166,6 +167,13 @@ async fn continue_work(site: &mut Site, tables: &Tables, old_crashes: u64) -> Re
     site.order([Order::RetryDeadLetters]).await?;
     deposit(site).await?;
     site.until(async || mail::check_delivered(&tables.inboxes().await?)).await?;
+    // The old nodes have acknowledged these ids, so nothing may run again.
+    for letter in Group::Repeated.letters() {
+        site.order(Group::Repeated.orders(|| Action::Tell(letter.clone()))).await?;
+    }
+    for letter in Group::Reminded.letters() {
+        site.order(Group::Reminded.orders(|| Action::Remind(letter.clone()))).await?;
+    }
     site.until(async || mail::check_clocks(&tables.inboxes().await?, Build::New)).await?;
     // No caller has asked the agent since the stop.
     site.until_reported("the agent turn does not continue", |it| it.effects.len() > 1).await?;

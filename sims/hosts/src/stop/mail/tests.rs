@@ -81,3 +81,21 @@ fn a_row_that_keeps_a_mark_or_loses_a_fact_or_its_time_fails_the_trial() {
     check(Stored { meta: json!({}), ..new.clone() }).unwrap_err();
     check(Stored { due: 0, ..new }).unwrap_err();
 }
+
+#[test]
+fn a_letter_that_is_left_or_a_clock_without_its_next_tick_fails_the_trial() {
+    let row = |key| Stored {
+        key,
+        id: 1,
+        due: 5,
+        attempts: 0,
+        message: "7".to_owned(),
+        error: String::new(),
+        meta: json!({}),
+    };
+    let mut mail: Vec<_> = Group::Clock.keys().chain(Group::Parked.keys()).map(row).collect();
+    check_left(&mail).unwrap();
+    check_left(&mail[1..]).unwrap_err();
+    mail.extend(Group::Dead.keys().map(row));
+    check_left(&mail).unwrap_err();
+}
