@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::recipients::{Action, Note, Status};
-use crate::event::{Failure, Time};
+use crate::event::{Failure, Host, Time};
 
 /// The answer of an account.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -27,6 +27,13 @@ pub(super) struct View {
     pub(super) voters: Vec<String>,
     /// The number of shards that each node holds.
     pub(super) shards: BTreeMap<String, u16>,
+}
+
+impl View {
+    /// Returns the number of shards that a node holds.
+    pub(super) fn share(&self, host: Host) -> u16 {
+        self.shards.get(&host.to_string()).copied().unwrap_or(0)
+    }
 }
 
 /// A report of a node. Its line also has the time.

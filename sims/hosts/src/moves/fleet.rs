@@ -93,7 +93,7 @@ impl Fleet {
     /// node's own states are lost.
     pub(super) async fn kill(&mut self, host: Host) -> Result<()> {
         // The receipts of the audit show which states the node has.
-        self.settle().await?;
+        self.settle_for_fault(&[host]).await?;
         self.audit().await?;
         let member = self.rest(host).await?;
         self.note(host, "is killed");
@@ -110,7 +110,7 @@ impl Fleet {
     /// Stops processes for longer than a lease. Requests may fail, and they may lose their leases and states. If they
     /// are a majority, so may all nodes.
     pub(super) async fn pause(&mut self, hosts: &[Host]) -> Result<()> {
-        self.settle().await?;
+        self.settle_for_fault(hosts).await?;
         self.audit().await?;
         for (host, member) in &self.members {
             if hosts.contains(host) || 2 * hosts.len() > self.members.len() {
@@ -171,16 +171,23 @@ impl Fleet {
         Ok(outcome.map_err(|why| format!("on {host}, {why}"))?)
     }
 
-    /// Waits until all nodes hold even shares, and returns their common view.
+    /// Waits until the shares are [balanced](is_balanced), and returns the common view of all nodes.
     pub(super) async fn settle(&mut self) -> Result<View> {
-        let hosts: Vec<_> = self.hosts().iter().map(Host::to_string).collect();
-        let least = SHARDS / hosts.len() as u16;
-        let is_even = |view: &View| {
-            let shares = || hosts.iter().map(|host| view.shards.get(host).copied().unwrap_or(0));
-            shares().all(|share| (least..=least + 1).contains(&share))
-                && shares().sum::<u16>() == SHARDS
+        let nodes: Vec<_> = self.members.iter().map(|(host, it)| (*host, it.version)).collect();
+        let holds = |view: &View| {
+            let shares = nodes.iter().map(|&(host, version)| (version, view.share(host)));
+            is_balanced(&Vec::from_iter(shares))
         };
-        self.until_all("the shards are not even", is_even).await
+        self.until_all("the shards are not balanced", holds).await
+    }
+
+    /// Waits until the shares are balanced, and fails unless a fault of these nodes would hit a shard.
+    async fn settle_for_fault(&mut self, hosts: &[Host]) -> Result<()> {
+        let view = self.settle().await?;
+        if hosts.iter().all(|host| view.share(*host) == 0) {
+            return Err(format!("{hosts:?} have no shard, so the trial proves nothing").into());
+        }
+        Ok(())
     }
 
     /// Returns the leader of the voters, once all nodes name the same one.
@@ -284,4 +291,17 @@ impl Fleet {
         });
         found.await
     }
+}
+
+/// Returns whether these nodes hold all shards, and the leader has no more to move. With one version, the shares are even.
+///
+/// The leader moves a shard to an older version only if its holder has more than twice an even share.
+fn is_balanced(shares: &[(Version, u16)]) -> bool {
+    let Some(&(_, most)) = shares.iter().max_by_key(|(_, share)| share) else { return false };
+    let has_too_many = most > (2 * SHARDS).div_ceil(shares.len() as u16);
+    let mut fullest = shares.iter().filter(|(_, share)| *share == most);
+    let can_give = |holder| shares.iter().any(|&(to, share)| to >= holder && share + 1 < most);
+    shares.iter().map(|(_, share)| share).sum::<u16>() == SHARDS
+        && !has_too_many
+        && !fullest.any(|&(holder, _)| can_give(holder))
 }

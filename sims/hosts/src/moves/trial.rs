@@ -104,10 +104,16 @@ pub(super) async fn faults(fleet: &mut Fleet) -> Result<()> {
         [(first, first, NEW, [second, third]), (second, third, OLD, [first, second])]
     {
         restart(fleet, upgraded, NEW).await?;
-        for paused in [&[single][..], &others[..1], &others] {
+        for paused in [&[single][..], &others] {
             settle(fleet).await?;
             fleet.pause(paused).await?;
         }
+        // An old node that has lost its shards gets some again only from a new one that has too many.
+        let view = fleet.settle().await?;
+        let fullest = others.into_iter().max_by_key(|host| view.share(*host));
+        settle(fleet).await?;
+        fleet.pause(fullest.as_slice()).await?;
+        settle(fleet).await?;
         fleet.kill(single).await?;
         fleet.start(&[single], version).await?;
         settle(fleet).await?;
@@ -122,7 +128,7 @@ pub(super) async fn mail(fleet: &mut Fleet) -> Result<()> {
     let mut mail = Mail::write(fleet).await?;
     restart(fleet, first, NEW).await?;
     restart_during_purges(fleet, &mail, first, NEW, third).await?;
-    // Its shards go to the two other nodes, so that each version holds some.
+    // The third node keeps its shards, so each version holds some.
     restart_during_purges(fleet, &mail, second, OLD, first).await?;
     mail.cross(fleet).await?;
     for host in [second, third] {
@@ -143,7 +149,11 @@ async fn restart_during_purges(
 ) -> Result<()> {
     for _ in 0..RESTARTS_MAX {
         // A node that has just started has no shards to give away yet.
-        fleet.settle().await?;
+        if fleet.settle().await?.share(host) == 0 {
+            // An old node gets them back only while the new one is away.
+            restart(fleet, caller, fleet.version(caller)).await?;
+            fleet.settle().await?;
+        }
         fleet.order_purges(caller, Order::Purge(mail.for_moves())).await?;
         restart(fleet, host, version).await?;
         let count = fleet.order_purges(caller, Order::EndPurges).await?;
@@ -173,9 +183,9 @@ async fn grow(fleet: &mut Fleet, nodes: u8) -> Result<()> {
 
 async fn settle(fleet: &mut Fleet) -> Result<()> {
     let (view, leader) = (fleet.settle().await?, fleet.leader().await?);
-    let hosts = fleet.hosts();
-    let nodes: Vec<_> = hosts.iter().map(|it| format!("{it} ({})", fleet.version(*it))).collect();
+    let share = |host| format!("{} on {host} ({})", view.share(host), fleet.version(host));
+    let nodes: Vec<_> = fleet.hosts().into_iter().map(share).collect();
     let (nodes, voters) = (nodes.join(", "), view.voters.join(", "));
-    println!("  even shares on {nodes}; {leader} leads {voters}");
+    println!("  shards: {nodes}; {leader} leads {voters}");
     Ok(())
 }
