@@ -45,7 +45,7 @@
 //! ```
 //!
 //! The derive `RactorClusterMessage` refers to the crate `ractor` by name, so a program that uses it
-//! keeps `ractor` among its dependencies. `examples/ractor_cluster.rs` is such a program, with calls,
+//! keeps `ractor` among its dependencies. `examples/restaurant.rs` is such a program, with calls,
 //! and with a peer that is killed and restarted.
 //!
 //! # Advantages
