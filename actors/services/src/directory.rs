@@ -17,8 +17,8 @@ pub use self::local::LocalDirectory;
 /// A registry in which services are registered, and found by name. It connects this crate to a
 /// cluster's registry.
 ///
-/// [`LocalDirectory`] holds the services of one system. `umbel-cluster-services` has an
-/// implementation for the registry of a node, which finds the services of all nodes.
+/// [`LocalDirectory`] holds the services of one system. `umbel::cluster::ClusterDirectory` uses
+/// the registry of a node, and finds the services of all nodes.
 pub trait Directory: Send + Sync + 'static {
     /// Returns the available instances of a service, as a list that stays up to date.
     fn follow(&self, service: &str) -> Box<dyn Follow>;
