@@ -255,6 +255,13 @@ mod tests {
     }
 
     #[test]
+    fn a_plain_failure_is_stored_as_in_version_1_so_that_a_repeated_request_is_recognised() {
+        let stored = r#"{"message":"no","code":"gone","is_transient":true}"#;
+        let failure = Failure::new("no").code("gone").transient();
+        assert_eq!(serde_json::to_string(&failure).unwrap(), stored);
+    }
+
+    #[test]
     fn a_failure_keeps_all_its_facts_in_both_forms_of_a_message() {
         let lost = Failure::from(AskError::Dropped);
         for failure in [Failure::new("no").with_details(&[3]).transient(), lost] {

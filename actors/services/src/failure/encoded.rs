@@ -12,10 +12,10 @@ struct Named {
     message: String,
     code: Option<String>,
     is_transient: bool,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     details: Option<Box<str>>,
-    /// Only version 1 lacks this.
-    #[serde(default)]
+    /// Absent if the first three fields say everything. The digest of a stored request then stays the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     origin: Option<Origin>,
 }
 
@@ -39,7 +39,9 @@ impl Serialize for Failure {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let Self { message, code, is_transient, details, origin } = self.clone();
         if to.is_human_readable() {
-            Named { message, code, is_transient, details, origin: Some(origin) }.serialize(to)
+            let is_implied = migrate::failure(&message, code.clone(), is_transient) == *self;
+            let origin = (!is_implied).then_some(origin);
+            Named { message, code, is_transient, details, origin }.serialize(to)
         } else {
             let facts = Third::Current(Facts { is_transient, details, origin });
             Positional { message, code, facts }.serialize(to)
