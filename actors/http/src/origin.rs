@@ -11,11 +11,11 @@ use crate::server::StartError;
 const ALL: &str = "*";
 
 /// The foreign origins from which a server accepts upgrades, as browsers write them.
-pub(crate) struct Origins(Vec<String>);
+pub struct Origins(Vec<String>);
 
 impl Origins {
     /// Reads a list. An entry that could match no page is an error.
-    pub(crate) fn new(entries: &[String]) -> Result<Self, StartError> {
+    pub fn new(entries: &[String]) -> Result<Self, StartError> {
         let origins = entries.iter().map(|entry| normalized(entry).ok_or_else(|| invalid(entry)));
         origins.collect::<Result<_, _>>().map(Self)
     }

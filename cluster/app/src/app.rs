@@ -140,11 +140,7 @@ impl App {
 
     /// Returns whether no other node can join.
     pub(crate) fn is_alone(&self) -> bool {
-        #[cfg(feature = "durable")]
-        if let Some((_, deployment)) = self.0.settings.checked {
-            return !cfg!(feature = "ownership") || deployment == Deployment::Alone;
-        }
-        !cfg!(feature = "ownership") || self.0.settings.deployment == Deployment::Alone
+        self.0.settings.is_alone()
     }
 
     /// Returns whether the nodes may be on several machines.

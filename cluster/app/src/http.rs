@@ -10,10 +10,12 @@ use axum::response::IntoResponse;
 use axum::routing::Route;
 use serde::de::DeserializeOwned;
 use tower::{Layer, Service};
+use umbel_http::__private::Origins;
 use umbel_http::{HttpServerBuilder, Metrics};
 
 use crate::app::App;
 use crate::builder::AppBuilder;
+use crate::error::AppError;
 use crate::modules::runtime::HttpParts;
 use crate::modules::{Failure, HttpConfig, ModuleContext};
 use crate::settings::{Deployment, Place, Settings};
@@ -178,6 +180,12 @@ impl Settings {
             ),
             _ => Ok(()),
         }
+    }
+
+    /// Refuses origins that the server would refuse only after the database has been opened.
+    pub(crate) fn check_origins(&self) -> Result<(), AppError> {
+        let origins = self.config.http.as_ref().and_then(|it| it.origins.as_deref());
+        Origins::new(origins.unwrap_or_default()).map(drop).map_err(AppError::start)
     }
 
     /// Returns the configured HTTP server. For a development node, all interfaces mean loopback.

@@ -123,7 +123,17 @@ impl Settings {
         #[cfg(feature = "ownership")]
         let settings = settings.for_node()?;
         settings.check().map_err(AppError::start)?;
+        settings.check_origins()?;
         Ok(settings)
+    }
+
+    /// Returns whether no other node can join.
+    pub(crate) fn is_alone(&self) -> bool {
+        #[cfg(feature = "durable")]
+        if let Some((_, deployment)) = self.checked {
+            return !cfg!(feature = "ownership") || deployment == Deployment::Alone;
+        }
+        !cfg!(feature = "ownership") || self.deployment == Deployment::Alone
     }
 
     /// Refuses settings that contradict each other, or would have no effect.

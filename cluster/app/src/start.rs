@@ -81,6 +81,9 @@ async fn start(
             .map_err(|why| AppError::Start(format!("cannot create {}: {why}", folder.display())))?;
     }
     log::install(&settings, closing)?;
+    // The node and the store migrate their data, after which an earlier release cannot start.
+    let ForRuntime { modules, options, http } = builder.runtime;
+    let plan = plan(&settings, builder.own, modules)?;
     #[cfg(feature = "ownership")]
     let (process, running) = Box::pin(builder.node.start(&settings, closing)).await?;
     #[cfg(not(feature = "ownership"))]
@@ -89,8 +92,9 @@ async fn start(
     let progress = Progress::publish(&process.system);
     let parts = Box::pin(async {
         let app = assemble(&settings, &process, closing, &progress).await?;
-        let (plan, parts) = plan(&app, builder.own, builder.runtime)?;
-        start_modules(&app, plan, parts, &progress).await?;
+        #[cfg(feature = "durable")]
+        crate::catalog::Catalog::begin(&app, &plan);
+        start_modules(&app, plan, parts_of(&app, options, http), &progress).await?;
         #[cfg(feature = "durable")]
         {
             crate::projections::allow_waits(&app);
@@ -209,17 +213,15 @@ impl Drop for StatesGuard {
     }
 }
 
-/// Returns the modules in the order of their start, and the parts on which they run.
+/// Returns the modules in the order of their start.
 pub(crate) fn plan(
-    app: &App,
+    settings: &Settings,
     mut own: OwnModule,
-    given: ForRuntime,
-) -> Result<(Plan, Parts), AppError> {
-    let ForRuntime { mut modules, options, http } = given;
-    let parts = parts_of(app, options, http);
-    let mut config = app.0.settings.config.clone();
+    mut modules: Vec<Factory>,
+) -> Result<Plan, AppError> {
+    let mut config = settings.config.clone();
     #[cfg(feature = "database")]
-    let has_database = parts.database.is_some();
+    let has_database = settings.database().is_some();
     #[cfg(not(feature = "database"))]
     let has_database = false;
     if !own.is_empty() {
@@ -229,15 +231,13 @@ pub(crate) fn plan(
         own.needs.database = has_database;
         modules.insert(0, Factory::new(move || own.clone()));
     }
-    let plan = Plan::new(&modules, config, parts.directory.is_some()).map_err(AppError::start)?;
+    let plan = Plan::new(&modules, config, !settings.is_alone()).map_err(AppError::start)?;
     if let Some(module) = plan.needs_database().filter(|_| !has_database) {
         return Err(AppError::Start(format!(
             "module '{module}' needs a database, and this cluster has none: set DATABASE_URL"
         )));
     }
-    #[cfg(feature = "durable")]
-    crate::catalog::Catalog::begin(app, &plan);
-    Ok((plan, parts))
+    Ok(plan)
 }
 
 async fn start_modules(
@@ -268,7 +268,7 @@ async fn start_modules(
 }
 
 /// Returns the parts that the application lends to its runtime.
-fn parts_of(app: &App, options: Option<RuntimeOptions>, http: HttpParts) -> Parts {
+pub(crate) fn parts_of(app: &App, options: Option<RuntimeOptions>, http: HttpParts) -> Parts {
     let (settings, usual) = (&app.0.settings, RuntimeOptions::default());
     let mut parts = Parts::new(app.name(), app.system());
     parts.app = Some(Arc::downgrade(&app.0));

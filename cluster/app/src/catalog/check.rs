@@ -12,13 +12,13 @@ use umbel_database::{Database, DatabaseKind, DatabaseUrl};
 use super::review::{Program, Review, Stage};
 use super::rows::{self, Rows};
 use super::{Catalog, refusal};
-use crate::builder::AppBuilder;
+use crate::builder::{AppBuilder, ForRuntime};
 use crate::closing::Closing;
 use crate::error::AppError;
 use crate::modules::{DatabaseConfig, Failure, Runtime};
 use crate::progress::Progress;
 use crate::settings::{Deployment, Place, Settings};
-use crate::start::{assemble, plan};
+use crate::start::{assemble, parts_of, plan};
 
 /// The result of [`AppBuilder::check_changes`] for a program that fits its stored data.
 #[derive(Clone, Debug)]
@@ -66,6 +66,8 @@ impl AppBuilder {
         database: &Database,
     ) -> Result<Program, AppError> {
         let settings = Arc::new(in_memory(deployed, database));
+        let ForRuntime { modules, options, http } = self.runtime;
+        let plan = plan(&settings, self.own, modules)?;
         let closing = Arc::new(Closing::default());
         #[cfg(feature = "ownership")]
         let (process, _) = crate::node::NodePlan::default().start(&settings, &closing).await?;
@@ -75,7 +77,8 @@ impl AppBuilder {
         let progress = Progress::publish(&process.system);
         let registered = async {
             let app = assemble(&settings, &process, &closing, &progress).await?;
-            let (plan, parts) = plan(&app, self.own, self.runtime)?;
+            Catalog::begin(&app, &plan);
+            let parts = parts_of(&app, options, http);
             Runtime::register_only(plan, parts).await.map_err(AppError::start)?;
             let catalog = app.state::<Catalog>();
             Ok(catalog.program(&app, catalog.order()))

@@ -17,6 +17,20 @@ async fn an_unusable_database_is_reported_before_any_module_starts() {
 }
 
 #[tokio::test]
+async fn a_wrong_setting_is_reported_before_any_data_is_opened_or_migrated() {
+    for (settings, cause) in [
+        ("http = { listen = '127.0.0.1:0', origins = ['https://example.com/app'] }", "origins"),
+        ("modules.catalgo.size = 1", "catalgo"),
+        ("run = ['catalgo']", "catalgo"),
+    ] {
+        let folder = TempDir::new().unwrap();
+        let why = fixture::app("shop", folder.path(), settings).start().await.unwrap_err();
+        assert!(why.to_string().contains(cause), "{why}");
+        assert_eq!(folder.path().read_dir().unwrap().count(), 0, "{settings}");
+    }
+}
+
+#[tokio::test]
 async fn the_database_has_the_configured_limits_of_transactions_and_is_closed_at_the_end() {
     let folder = TempDir::new().unwrap();
     let settings = format!(
