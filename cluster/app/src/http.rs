@@ -125,7 +125,13 @@ impl AppBuilder {
     }
 
     /// Serves these metrics at `/metrics` of the server for the routes. Without this call, that server has no such path.
+    ///
+    /// With the setting `app.probes`, the probes serve them too.
     pub fn metrics(mut self, metrics: Metrics) -> Self {
+        #[cfg(feature = "ownership")]
+        {
+            self.node.metrics = Some(metrics.clone());
+        }
         self.runtime.http.metrics = Some(metrics);
         self
     }

@@ -16,6 +16,7 @@ use umbel_cluster::{
     Authority, ClusterName, Identity, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeName,
     Observe,
 };
+use umbel_http::Metrics;
 use umbel_ownership::__private::{record_sessions, start_alone};
 use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
 
@@ -93,6 +94,8 @@ pub(crate) struct NodePlan {
     /// The node of a simulated machine.
     simulated: Option<NodeBuilder>,
     changes: Vec<Box<dyn FnOnce(NodeBuilder) -> NodeBuilder + Send>>,
+    /// The program's own recorder, which the probes serve instead of installing one.
+    pub(crate) metrics: Option<Metrics>,
 }
 
 impl NodePlan {
@@ -144,7 +147,8 @@ impl NodePlan {
             };
         let ways = ways_to_meet(&builder);
         let started = async {
-            let (node, running) = host(builder, files, settings).await.map_err(AppError::start)?;
+            let (node, running) =
+                host(builder, files, self.metrics, settings).await.map_err(AppError::start)?;
             if let Some(Replica { name, roots, .. }) = replica {
                 let address = node.address().unwrap_or_default();
                 tracing::info!(target: "umbel", "this replica is the node {name}, at {address}");
@@ -177,6 +181,7 @@ impl NodePlan {
 async fn host(
     node: NodeBuilder,
     files: Option<CertificateFiles>,
+    metrics: Option<Metrics>,
     settings: &Settings,
 ) -> Result<(Node, Running), HostError> {
     if let Place::Isolated(_) = settings.place {
@@ -184,7 +189,11 @@ async fn host(
         let running = isolated(node.clone(), settings.shutdown_within());
         return Ok((node, Box::pin(running)));
     }
-    let host = settings.host(node, files).start().await?;
+    let mut host = settings.host(node, files);
+    if let Some(metrics) = metrics {
+        host = host.metrics(move || metrics.render());
+    }
+    let host = host.start().await?;
     if let Some(address) = host.probes_address() {
         tracing::info!(target: "umbel", "the probes are at http://{address}");
     }

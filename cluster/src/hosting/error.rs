@@ -34,7 +34,7 @@ pub enum HostError {
     },
     /// The process already has a recorder of metrics. The node was not started.
     #[error(
-        "this process already has a metrics recorder; pass a function that renders it to `HostBuilder::metrics` or `Probes::with_metrics`"
+        "this process already has a metrics recorder; pass it to `AppBuilder::metrics`, `HostBuilder::metrics` or `Probes::with_metrics`"
     )]
     RecorderTaken,
     /// The process cannot handle signals. The node was not started.

@@ -12,6 +12,7 @@ use tokio::process::{Child, ChildStderr, Command};
 use tokio::time::timeout;
 use umbel::App;
 use umbel::database::{Database, sqlx};
+use umbel::http::Metrics;
 use umbel::http::axum::{Router, routing::get};
 use umbel::modules::{Failure, Module, ModuleContext, RuntimeOptions};
 use umbel_testkit::modules::fragile::fail_at;
@@ -57,6 +58,11 @@ async fn be_the_child() {
         "loop" => {
             app.start().await.unwrap();
             pending().await
+        }
+        "recorder" => {
+            let metrics = Metrics::install().unwrap();
+            umbel::metrics::gauge!("shop_version").set(7);
+            app.metrics(metrics).run().await
         }
         "operator" => {
             let app = app.register(|_| Ok(())).start().await.unwrap();
@@ -262,6 +268,22 @@ async fn variables_complete_the_file_and_traces_are_exported_before_the_exit() {
     assert_eq!(process.status_after(Signal::TERM).await, Some(0));
     assert!(collector.spans().iter().any(|span| span.name.starts_with("GET")));
     assert!(folder.path().join("variable.db").exists());
+}
+
+#[tokio::test]
+async fn the_probes_serve_the_recorder_that_the_program_has_installed() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    let variables = [("UMBEL_RUNTIME_APP__PROBES", "127.0.0.1:0")];
+    let mut process = Process::start(folder.path(), "recorder", &variables);
+    let probes = process.prints("the probes are at ").await;
+    process.prints("shop is ready").await;
+    let client =
+        reqwest::Client::builder().no_proxy().tls_certs_only([]).timeout(PATIENCE).build().unwrap();
+    let response = client.get(format!("{probes}/metrics")).send().await.unwrap();
+    let metrics = response.text().await.unwrap();
+    assert!(metrics.contains("shop_version 7") && metrics.contains("umbel_"), "{metrics}");
+    assert_eq!(process.status_after(Signal::TERM).await, Some(0));
 }
 
 #[tokio::test]
