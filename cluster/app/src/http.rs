@@ -155,6 +155,7 @@ pub(crate) fn complete(mut http: HttpParts, app: &App) -> HttpParts {
     http.config = settings.http();
     if http.config.is_none() {
         http.default_addresses = settings.default_http();
+        http.ignores_port = settings.place == Place::Process && std::env::var_os("PORT").is_some();
     }
     if settings.place == Place::Process
         && (settings.deployment == Deployment::Cluster || std::env::var_os(KUBERNETES).is_some())

@@ -69,6 +69,8 @@ pub struct HttpParts {
     pub config: Option<HttpConfig>,
     /// The addresses to try if a module has routes, and `config` is `None`.
     pub(crate) default_addresses: Vec<String>,
+    /// True if the environment names a port that this build does not read, so that no default address is right.
+    pub(crate) ignores_port: bool,
     /// The delay after SIGTERM, unless `config` has one.
     pub(crate) shutdown_delay: Duration,
     pub(crate) metrics: Option<Metrics>,

@@ -28,17 +28,18 @@ type Warnings = Mutex<LogThrottle<String>>;
 impl Shared {
     /// Starts the default server for a module with routes, unless one runs.
     pub(super) async fn serve_by_default(self: &Arc<Self>, module: &str) -> Result<(), LoadError> {
+        let failed = |why| LoadError::Start { module: module.to_owned(), why, source: None };
+        if self.http_parts.ignores_port {
+            let why = "it has routes, and PORT is set: enable the feature `http` of umbel, which reads PORT";
+            return Err(failed(why.to_owned()));
+        }
         let mut outcome = Ok(());
         for address in &self.http_parts.default_addresses {
             if self.http.addresses().is_empty() {
                 outcome = self.serve(&HttpConfig::new(address)).await;
             }
         }
-        outcome.map_err(|why| LoadError::Start {
-            module: module.to_owned(),
-            why: why.to_string(),
-            source: None,
-        })
+        outcome.map_err(|why| failed(why.to_string()))
     }
 
     /// Starts the server for the routes, and the admin API if `config` has one.
