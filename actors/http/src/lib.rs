@@ -139,6 +139,7 @@ pub use {axum, metrics_exporter_prometheus, serde_json};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::connection::{CancelAtHangUp, UpgradeEnd};
+    pub use crate::metrics::keep_up;
     pub use crate::origin::Origins;
     pub use crate::readers::Reader;
     pub use crate::routes::Group;

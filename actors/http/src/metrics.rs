@@ -1,3 +1,4 @@
+use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
 /// Interval at which the exporter cleans up its recorded data.
-pub(crate) const UPKEEP: Duration = Duration::from_secs(5);
+const UPKEEP: Duration = Duration::from_secs(5);
 
 /// Upper bounds of the histogram buckets of all durations, in seconds. These are the defaults of
 /// Prometheus' client libraries.
@@ -84,9 +85,14 @@ impl Metrics {
     pub fn render(&self) -> String {
         (self.render)()
     }
+}
 
-    pub(crate) fn run_upkeep(&self) {
-        if let Some(handle) = &self.handle {
+/// Cleans up the recorded data at intervals, which would otherwise grow until the next scrape. Never returns.
+pub async fn keep_up(metrics: &Metrics) -> Infallible {
+    let mut interval = tokio::time::interval(UPKEEP);
+    loop {
+        interval.tick().await;
+        if let Some(handle) = &metrics.handle {
             handle.run_upkeep();
         }
     }

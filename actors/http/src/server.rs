@@ -15,14 +15,14 @@ use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::unconstrained;
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tower::{Layer, Service};
 use umbel_derive::DebugAsDisplay;
 
 use crate::connection::{ServerContext, Stage};
 use crate::dispatch::{AskReadiness, Dispatch, Layers};
 use crate::listen::listen;
-use crate::metrics::{Metrics, UPKEEP};
+use crate::metrics::{Metrics, keep_up};
 use crate::options::HttpOptions;
 use crate::origin::Origins;
 use crate::readers::{READERS_MAX, Readers};
@@ -389,12 +389,9 @@ impl Acceptor {
 }
 
 async fn run_upkeep(metrics: Metrics, mut stage: watch::Receiver<Stage>) {
-    let mut interval = interval(UPKEEP);
-    loop {
-        tokio::select! {
-            biased;
-            _ = stage.wait_for(|stage| *stage != Stage::Serving) => return,
-            _ = interval.tick() => metrics.run_upkeep(),
-        }
+    tokio::select! {
+        biased;
+        _ = stage.wait_for(|stage| *stage != Stage::Serving) => {}
+        never = keep_up(&metrics) => match never {},
     }
 }

@@ -16,6 +16,7 @@ use umbel_cluster::{
     Authority, ClusterName, Identity, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeName,
     Observe,
 };
+use umbel_http::__private::keep_up;
 use umbel_http::Metrics;
 use umbel_ownership::__private::{record_sessions, start_alone};
 use umbel_ownership::{Ownership, OwnershipBuilder, StartError};
@@ -190,7 +191,7 @@ async fn host(
         return Ok((node, Box::pin(running)));
     }
     let mut host = settings.host(node, files);
-    if let Some(metrics) = metrics {
+    if let Some(metrics) = metrics.clone() {
         host = host.metrics(move || metrics.render());
     }
     let host = host.start().await?;
@@ -199,7 +200,18 @@ async fn host(
     }
     let node = host.node().clone();
     let running = async move {
-        match host.run().await {
+        let upkeep = async {
+            match &metrics {
+                Some(metrics) => keep_up(metrics).await,
+                None => std::future::pending().await,
+            }
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = host.run() => ended,
+            never = upkeep => match never {},
+        };
+        match ended {
             Ok(_) => Cause::Outside,
             Err(HostError::Stopped) => Cause::Inside,
             Err(why) => Cause::Aborted(why.to_string()),
