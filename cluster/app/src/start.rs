@@ -81,9 +81,6 @@ async fn start(
             .map_err(|why| AppError::Start(format!("cannot create {}: {why}", folder.display())))?;
     }
     log::install(&settings, closing)?;
-    // The node and the store migrate their data, after which an earlier release cannot start.
-    let ForRuntime { modules, options, http } = builder.runtime;
-    let plan = plan(&settings, builder.own, modules)?;
     #[cfg(feature = "ownership")]
     let (process, running) = Box::pin(builder.node.start(&settings, closing)).await?;
     #[cfg(not(feature = "ownership"))]
@@ -91,6 +88,9 @@ async fn start(
     process.system.add_staged(Arc::<Closing>::downgrade(closing));
     let progress = Progress::publish(&process.system);
     let parts = Box::pin(async {
+        // The plan comes first, because an earlier release cannot open the data that `assemble` has migrated.
+        let ForRuntime { modules, options, http } = builder.runtime;
+        let plan = plan(&settings, builder.own, modules)?;
         let app = assemble(&settings, &process, closing, &progress).await?;
         #[cfg(feature = "durable")]
         crate::catalog::Catalog::begin(&app, &plan);

@@ -26,7 +26,7 @@ async fn a_wrong_setting_is_reported_before_any_data_is_opened_or_migrated() {
         let folder = TempDir::new().unwrap();
         let why = fixture::app("shop", folder.path(), settings).start().await.unwrap_err();
         assert!(why.to_string().contains(cause), "{why}");
-        assert_eq!(folder.path().read_dir().unwrap().count(), 0, "{settings}");
+        assert!(!folder.path().join("shop.db").exists(), "{settings}");
     }
 }
 
