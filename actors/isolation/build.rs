@@ -1,15 +1,16 @@
-//! Builds `src/level/preload.rs`, a small shared library that containers load.
+//! Builds `src/sandboxes/level/preload.rs`, a small shared library that containers load.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-const SOURCE: &str = "src/level/preload.rs";
+const SOURCE: &str = "src/sandboxes/level/preload.rs";
 const FLAGS: &str = "--edition=2024 --crate-type=cdylib -Copt-level=s -Cpanic=abort \
     -Cstrip=symbols -Clink-arg=-nostdlib";
 
 fn main() {
     println!("cargo::rerun-if-changed={SOURCE}");
+    assert!(Path::new(SOURCE).exists(), "{SOURCE} is part of this package");
     let get = |name| env::var(name).expect("Cargo sets this variable");
     if get("CARGO_CFG_TARGET_OS") != "linux" {
         return;
