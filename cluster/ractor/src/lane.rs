@@ -11,8 +11,8 @@ use ractor_cluster::{DEFAULT_MAX_INBOUND_FRAME_SIZE, NodeServerMessage};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use umbel_actors::{SpawnError, SpawnOptions, System};
-use umbel_cluster::{ByteStream, Ride, Rider, RiderError};
 use umbel_cluster::protocol::{Identity, NodeId};
+use umbel_cluster::{ByteStream, Ride, Rider, RiderError};
 
 use crate::error::LaneError;
 use crate::introduction::Introduction;

@@ -1,7 +1,7 @@
 //! A node with the lane releases all its resources when it stops.
 
-use umbel_cluster::{MemoryNetwork, Node, StartError};
 use umbel_cluster::protocol::Identity;
+use umbel_cluster::{MemoryNetwork, Node, StartError};
 use umbel_ractor_cluster::{LaneError, RactorCluster};
 
 use crate::program;

@@ -15,10 +15,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use umbel_actors::codec::{self, Limits};
-use umbel_cluster::{ByteStream, Credentials, TcpTransport, Transport};
 use umbel_cluster::protocol::{
     CodecId, Held, Hello, Incarnation, Lane, LinkId, NodeId, Refusal, VersionRange, Welcome,
 };
+use umbel_cluster::{ByteStream, Credentials, TcpTransport, Transport};
 use umbel_testkit::clock;
 
 use crate::support::{LONG, Shop, issue};
