@@ -1,6 +1,7 @@
 //! The opening of a store, and the deployments that it serves.
 
 use futures_util::future::join_all;
+use tokio::join;
 use umbel::database::Database;
 use umbel::database::sqlx::Executor;
 use umbel::durable::store::Deployment::{Alone, Development, Production};
@@ -9,6 +10,7 @@ use umbel_testkit::log::Warnings;
 use umbel_testkit::postgres::Server;
 
 use crate::account::Bank;
+use crate::locks::hold;
 use crate::site::{Site, database, options};
 
 on!(sqlite, postgres, pgbouncer: a_state_and_a_receipt_outlive_their_system);
@@ -28,6 +30,18 @@ async fn six_nodes_open_an_empty_database_at_once(site: &Site) {
     for (store, version) in stores.iter().zip(1..) {
         assert_eq!(store.claim("order", &[0], version).await.unwrap()[0].version, version);
     }
+}
+
+on!(postgres, pgbouncer, unfit_postgres: a_node_takes_the_identity_that_another_one_stores_during_its_start);
+async fn a_node_takes_the_identity_that_another_one_stores_during_its_start(site: &Site) {
+    site.open().await;
+    site.execute("DELETE FROM umbel_identity").await;
+    let other = hold(site, "INSERT INTO umbel_identity VALUES (1, 4711)").await;
+    let (store, ()) = join!(site.open(), async {
+        site.until_blocked(1).await;
+        other.commit().await.unwrap();
+    });
+    assert_eq!(store.identity(), 4711);
 }
 
 on!(sqlite, postgres: tables_of_a_later_release_are_refused);
