@@ -3,7 +3,9 @@
 use std::convert::identity;
 use std::env;
 
+use tracing::Subscriber;
 use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{EnvFilter, Registry};
 use umbel_actors::__private::log;
 
@@ -21,10 +23,7 @@ pub(crate) fn install(settings: &Settings, closing: &Closing) -> Result<(), AppE
     if settings.place != Place::Process {
         return Ok(());
     }
-    let wanted = env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
-    let quiet = "openraft=off,rmcp=warn,sqlx::postgres::notice=warn";
-    let levels = EnvFilter::new(format!("info,{quiet},{wanted}"));
-    let subscriber = Registry::default().with(log::layer(levels));
+    let subscriber = subscriber();
     log::clean_panics(identity);
     #[cfg(feature = "telemetry")]
     if has_collector(settings) {
@@ -44,6 +43,23 @@ pub(crate) fn install(settings: &Settings, closing: &Closing) -> Result<(), AppE
         tracing::warn!(target: "umbel", "no traces are exported without the feature `telemetry` of umbel");
     }
     Ok(())
+}
+
+/// Returns the log for a job that starts nothing, so that a later start can still install its own.
+#[cfg(feature = "database")]
+pub(crate) fn for_job(settings: &Settings) -> tracing::Dispatch {
+    let current = tracing::dispatcher::get_default(Clone::clone);
+    if settings.place == Place::Process && current.is::<tracing::subscriber::NoSubscriber>() {
+        subscriber().into()
+    } else {
+        current
+    }
+}
+
+fn subscriber() -> impl Subscriber + for<'a> LookupSpan<'a> + Send + Sync {
+    let wanted = env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
+    let quiet = "openraft=off,rmcp=warn,sqlx::postgres::notice=warn";
+    Registry::default().with(log::layer(EnvFilter::new(format!("info,{quiet},{wanted}"))))
 }
 
 /// Returns whether the environment asks for traces.

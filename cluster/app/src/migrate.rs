@@ -1,11 +1,13 @@
 //! The migrations of an application, without its start.
 
 use futures_util::future::BoxFuture;
+use tracing::instrument::WithSubscriber;
 use umbel_database::__private::migrate_module;
 use umbel_database::Database;
 
 use crate::builder::AppBuilder;
 use crate::error::AppError;
+use crate::log;
 use crate::modules::module::Factory;
 use crate::modules::plan::Plan;
 use crate::settings::Settings;
@@ -15,7 +17,7 @@ impl AppBuilder {
     ///
     /// It creates the tables of durable actors, agents' sessions and trails, and a cluster's members. Then it runs the migrations of the
     /// application and of each [`module`](Self::module), also of those that the setting `run` leaves to other nodes.
-    /// It leaves out a module that is declared to run `elsewhere`.
+    /// It leaves out a module that is declared to run `elsewhere`. It logs each step to the program's subscriber, or else to stderr.
     ///
     /// Call it before `umbel durable copy`, which then fills your own tables too.
     ///
@@ -49,10 +51,14 @@ impl AppBuilder {
             let Some(config) = settings.database() else {
                 return Err(AppError::start("this cluster has no database: set DATABASE_URL"));
             };
-            let database = Database::open_with(config.options()).await.map_err(AppError::start)?;
-            let migrated = run(&database, plan).await;
-            let closed = database.close().await.map_err(AppError::start);
-            migrated.and(closed)
+            let job = async {
+                let database =
+                    Database::open_with(config.options()).await.map_err(AppError::start)?;
+                let migrated = run(&database, plan).await;
+                let closed = database.close().await.map_err(AppError::start);
+                migrated.and(closed)
+            };
+            job.with_subscriber(log::for_job(&settings)).await
         })
     }
 

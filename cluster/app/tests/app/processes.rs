@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::time::timeout;
 use umbel::App;
-use umbel::database::{Database, sqlx};
+use umbel::database::{Database, Migration, sqlx};
 use umbel::http::Metrics;
 use umbel::http::axum::{Router, routing::get};
 use umbel::modules::{Failure, Module, ModuleContext, RuntimeOptions};
@@ -91,6 +91,13 @@ async fn be_the_child() {
                 .in_scope(|| tracing::warn!(%text, "refused {text}"));
             std::thread::spawn(move || panic!("refused {text}")).join().unwrap_err();
             std::process::exit(0)
+        }
+        "migrate" => {
+            const TABLES: &[Migration] = &[Migration::new(1, "sales", "CREATE TABLE sale (n INT)")];
+            let migrated = app.migrations(TABLES).migrate().await;
+            // This panics if a subscriber has been installed for the process.
+            tracing_subscriber::fmt().init();
+            migrated
         }
         "stuck" => app.module(|| Stuck).run().await,
         "failing" => {
@@ -192,6 +199,15 @@ async fn text_in_a_log_entry_or_a_panic_is_escaped_and_cut() {
         assert_eq!(line.matches(r"tea\nFORGED \u{1b}[2Jyyy").count(), values);
         assert!(line.len() < values * 5000);
     }
+}
+
+#[tokio::test]
+async fn migrate_logs_its_steps_and_leaves_no_subscriber_behind() {
+    be_the_child().await;
+    let folder = tempdir().unwrap();
+    let mut process = Process::start(folder.path(), "migrate", &[]);
+    process.prints("migrated the database module=\"shop\"").await;
+    assert_eq!(process.status().await, Some(0));
 }
 
 #[tokio::test]
