@@ -90,6 +90,7 @@ impl Entry {
     }
 
     /// Returns the entry with this health.
+    #[doc(hidden)]
     #[must_use]
     pub fn in_health(self, health: Health) -> Self {
         Self { health, is_busy: false, ..self }
@@ -97,7 +98,7 @@ impl Entry {
 
     /// Returns the entry of an actor that is unhealthy only because a call takes long.
     #[must_use]
-    pub fn busy(self) -> Self {
+    pub(crate) fn busy(self) -> Self {
         Self { health: Health::Unhealthy, is_busy: true, ..self }
     }
 
@@ -108,6 +109,7 @@ impl Entry {
     }
 
     /// Returns the entry with this load.
+    #[doc(hidden)]
     #[must_use]
     pub fn under_load(self, load: Load) -> Self {
         Self { load, ..self }
