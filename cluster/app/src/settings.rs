@@ -129,11 +129,10 @@ impl Settings {
 
     /// Returns whether no other node can join.
     pub(crate) fn is_alone(&self) -> bool {
+        let deployment = self.deployment;
         #[cfg(feature = "durable")]
-        if let Some((_, deployment)) = self.checked {
-            return !cfg!(feature = "ownership") || deployment == Deployment::Alone;
-        }
-        !cfg!(feature = "ownership") || self.deployment == Deployment::Alone
+        let deployment = self.checked.as_ref().map_or(deployment, |(_, checked)| *checked);
+        !cfg!(feature = "ownership") || deployment == Deployment::Alone
     }
 
     /// Refuses settings that contradict each other, or would have no effect.
