@@ -15,6 +15,7 @@ use umbel_database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor, Row as 
 use umbel_database::{AcquireError, Database, DatabaseKind, OperationError};
 
 use crate::sql::error::OpenStoreError;
+use crate::sql::rows::texts;
 
 /// The attempt to index the events, and the pause after it.
 #[derive(Default)]
@@ -84,7 +85,7 @@ const IS_BUILDING: &str = "SELECT 1 FROM pg_catalog.pg_locks
 
 /// Returns a row to one process in three seconds. Two builds that begin together would deadlock, and a pooler
 /// has no session that could hold a lock.
-const MAY_BEGIN: &str = "SELECT 1 WHERE umbel_reserve_1('$umbel/indexes', 3000000, 0) = 0";
+const MAY_BEGIN: &str = "SELECT '' WHERE umbel_reserve_1('$umbel/indexes', 3000000, 0) = 0";
 
 /// Lifts the limits of a session, unless a pooler shares it with other clients.
 const UNLIMITED: &str = "SELECT set_config(name, '0', false) FROM pg_catalog.pg_settings
@@ -220,7 +221,7 @@ async fn build(database: &Database, table: Table) -> Result<(), String> {
 async fn build_concurrently(database: &Database, table: Table) -> Result<(), OperationError> {
     if missing(database, table).await?.is_empty()
         || holds(database, table, IS_BUILDING).await?
-        || !holds(database, table, MAY_BEGIN).await?
+        || texts(database, MAY_BEGIN.into()).await?.is_empty()
     {
         return Ok(());
     }

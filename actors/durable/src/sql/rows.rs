@@ -7,6 +7,7 @@ use umbel_database::sqlx::any::AnyRow;
 use umbel_database::sqlx::{AssertSqlSafe, Executor, Row as _};
 use umbel_database::{Database, DatabaseKind, OperationError};
 
+use crate::sql::postgres::READ_COMMITTED;
 use crate::store::{
     EventRow, EventRows, LIST_BYTES, Mail, Mailbox, Meta, Read, Receipt, SHARDS, Snapshot, State,
     StoreError, Waiting,
@@ -64,16 +65,12 @@ impl Row {
 }
 
 /// Returns the first column of a query. It is not prepared, so it passes any pooler.
-///
-/// PostgreSQL runs it at `READ COMMITTED`. At a higher default level, the commit of another node could make it fail.
 pub(crate) async fn texts(
     database: &Database,
     query: String,
 ) -> Result<Vec<String>, OperationError> {
     let query = match database.kind() {
-        DatabaseKind::Postgres => {
-            format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {query}")
-        }
+        DatabaseKind::Postgres => format!("{READ_COMMITTED} {query}"),
         _ => query,
     };
     let texts = database.run(async move |connection| {

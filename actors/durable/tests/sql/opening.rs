@@ -44,6 +44,24 @@ async fn a_node_takes_the_identity_that_another_one_stores_during_its_start(site
     assert_eq!(store.identity(), 4711);
 }
 
+on!(postgres, unfit_postgres: a_node_builds_a_missing_index_although_another_one_asks_for_its_turn_at_once);
+async fn a_node_builds_a_missing_index_although_another_one_asks_for_its_turn_at_once(site: &Site) {
+    const WAITS_FOR_A_ROW: &str = "SELECT count(*) FROM pg_stat_activity
+        WHERE datname = current_database() AND wait_event = 'transactionid'";
+    site.open().await;
+    site.execute("DROP INDEX umbel_mail_plain").await;
+    // The lock makes the node build concurrently.
+    let asking = "LOCK umbel_mail IN ROW EXCLUSIVE MODE;
+        INSERT INTO umbel_rate (name, until) VALUES ('$umbel/indexes', 0)";
+    let other = hold(site, asking).await;
+    join!(site.open(), async {
+        site.until(WAITS_FOR_A_ROW, 1).await;
+        other.commit().await.unwrap();
+    });
+    let built = "SELECT count(*) FROM pg_indexes WHERE indexname = 'umbel_mail_plain'";
+    assert_eq!(site.number(built).await, 1);
+}
+
 on!(sqlite, postgres: tables_of_a_later_release_are_refused);
 async fn tables_of_a_later_release_are_refused(site: &Site) {
     site.open().await;

@@ -3,7 +3,7 @@
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
 use umbel_database::{Database, OperationError};
 
-use super::SETTINGS;
+use super::{READ_COMMITTED, SETTINGS};
 
 /// Selects the sequence `s` and the highest number `top`, if the sequence is behind and the role may read it.
 ///
@@ -44,7 +44,7 @@ pub(crate) async fn mend(database: &Database) {
 
 /// Evaluates an expression if the sequence is behind, and returns whether it was.
 async fn select_if_behind(database: &Database, value: &str) -> Result<bool, OperationError> {
-    let script = format!("{SETTINGS} SELECT {value} {BEHIND}");
+    let script = format!("{READ_COMMITTED} {SETTINGS} SELECT {value} {BEHIND}");
     let is_behind = database.run(async move |connection| {
         Ok(!connection.fetch_all(AssertSqlSafe(script)).await?.is_empty())
     });
