@@ -43,9 +43,6 @@ pub(crate) const SETTINGS: &str =
     "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;
     SET LOCAL enable_sort = off; SET LOCAL jit = off; SET LOCAL lock_timeout = 10000;";
 
-/// Begins a request of a start. At a higher default level, the commit of another node could make that request fail.
-pub(crate) const READ_COMMITTED: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED;";
-
 const COMMIT: &str =
     "SELECT umbel_commit_4($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12 <> 0)::text";
 

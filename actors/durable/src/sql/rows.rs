@@ -7,11 +7,13 @@ use umbel_database::sqlx::any::AnyRow;
 use umbel_database::sqlx::{AssertSqlSafe, Executor, Row as _};
 use umbel_database::{Database, DatabaseKind, OperationError};
 
-use crate::sql::postgres::READ_COMMITTED;
 use crate::store::{
     EventRow, EventRows, LIST_BYTES, Mail, Mailbox, Meta, Read, Receipt, SHARDS, Snapshot, State,
     StoreError, Waiting,
 };
+
+/// Begins a request of a start on PostgreSQL. At a higher default level, the commit of another node could fail it.
+pub(crate) const READ_COMMITTED: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED;";
 
 /// A row of a result.
 pub(crate) struct Row(pub(crate) AnyRow);

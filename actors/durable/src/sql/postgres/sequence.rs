@@ -3,7 +3,8 @@
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
 use umbel_database::{Database, OperationError};
 
-use super::{READ_COMMITTED, SETTINGS};
+use super::SETTINGS;
+use crate::sql::rows::READ_COMMITTED;
 
 /// Selects the sequence `s` and the highest number `top`, if the sequence is behind and the role may read it.
 ///
