@@ -81,7 +81,7 @@ pub use refusal::Refusal;
 pub use registry::{
     Detail, Entry, EntryError, EntryKey, EntryName, Found, LOADS_BYTES_MAX, Query, RegisteredView,
     Registry, RegistryEvent, RegistryInput, RegistryMessage, RegistryOutput, RegistryView,
-    SchemaName, Tag,
+    SchemaName, Tag, reported,
 };
 pub use replica::{
     Bounded, Change, Replica, ReplicaError, ReplicaEvent, ReplicaEventKind, ReplicaInput,

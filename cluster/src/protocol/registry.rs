@@ -12,7 +12,7 @@ use crate::protocol::{
     ReplicaInput, ReplicaLimits, ReplicaMessage, ReplicaOutput,
 };
 
-pub use self::entry::{Detail, Entry, EntryError, EntryKey, EntryName, SchemaName, Tag};
+pub use self::entry::{Detail, Entry, EntryError, EntryKey, EntryName, SchemaName, Tag, reported};
 pub use self::query::Query;
 
 /// A message between the registries of two nodes.

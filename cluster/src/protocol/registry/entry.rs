@@ -90,9 +90,8 @@ impl Entry {
     }
 
     /// Returns the entry with this health.
-    #[doc(hidden)]
     #[must_use]
-    pub fn in_health(self, health: Health) -> Self {
+    pub(crate) fn in_health(self, health: Health) -> Self {
         Self { health, is_busy: false, ..self }
     }
 
@@ -109,9 +108,8 @@ impl Entry {
     }
 
     /// Returns the entry with this load.
-    #[doc(hidden)]
     #[must_use]
-    pub fn under_load(self, load: Load) -> Self {
+    pub(crate) fn under_load(self, load: Load) -> Self {
         Self { load, ..self }
     }
 
@@ -162,6 +160,12 @@ impl Entry {
         }
         Ok(self)
     }
+}
+
+/// Returns an entry after these reports of its actor, for a model of the registry.
+#[must_use]
+pub fn reported(entry: &Entry, health: Health, load: Load) -> Entry {
+    Entry { health, load, ..entry.clone() }
 }
 
 impl Bounded for Entry {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::OptionFuture;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
-use umbel_cluster::protocol::Load;
+use umbel_cluster::protocol::{Load, reported};
 use umbel_sims::__private::{Chance, Judge, Limits, Record, Recorded, disagreement};
 use umbel_sims::{Fault, Standing};
 
@@ -417,7 +417,7 @@ impl Run {
 /// Removes the load of actors, which changes with each message and would never be equal twice.
 fn at_rest(mut standing: Standing) -> Standing {
     for registered in &mut standing.registry.entries {
-        registered.entry = registered.entry.clone().under_load(Load::default());
+        registered.entry = reported(&registered.entry, registered.entry.health(), Load::default());
     }
     standing
 }

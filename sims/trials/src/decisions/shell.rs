@@ -7,7 +7,7 @@ use std::time::Duration;
 use umbel_cluster::protocol::{
     Control, Entry, EntryKey, EntryName, Health, Held, Hello, Lane, LinkEnd, LinkId, Load,
     MemberEvent, NodeId, PeersInput, PeersOutput, Reason, RegistryInput, RegistryOutput,
-    ReplicaMessage, SchemaName, Tag,
+    ReplicaMessage, SchemaName, Tag, reported,
 };
 
 use crate::decisions::invariants::{COUNT, Happening};
@@ -365,7 +365,7 @@ impl World {
             2 => {
                 let health = HEALTHS[count as usize % HEALTHS.len()];
                 if let Some(entry) = life.own.get_mut(&key) {
-                    *entry = entry.clone().in_health(health);
+                    *entry = reported(entry, health, entry.load());
                 }
                 RegistryInput::Health { name, actor, health }
             }
@@ -373,7 +373,7 @@ impl World {
                 // The entries are small and few, so all fit into one message.
                 let depth = count % 100;
                 for (_, entry) in life.own.iter_mut().filter(|(key, _)| key.actor == actor) {
-                    *entry = entry.clone().under_load(Load::of(depth));
+                    *entry = reported(entry, entry.health(), Load::of(depth));
                 }
                 RegistryInput::Depths { depths: [(actor, depth)].into() }
             }
