@@ -81,6 +81,17 @@ async fn actors(app: &App) -> Vec<(String, ActorCell)> {
     all
 }
 
+/// Kills an actor, and its children in the order of their start. ractor would order them by the hashes of their ids, which
+/// differ between two runs in one process.
+fn kill_tree(actor: &ActorCell) {
+    actor.kill();
+    let mut children = actor.get_children();
+    children.sort_by_key(|it| it.get_id().pid());
+    for child in &children {
+        kill_tree(child);
+    }
+}
+
 async fn until_healed(shop: &Shop, after: &str) {
     sleep(SPREAD).await;
     shop.until_all_works(after).await;
@@ -104,7 +115,7 @@ async fn disturb_each_child(shop: &Shop) -> BTreeSet<String> {
 
         // A worker of entities ends by itself if its shards move away.
         match actors(app).await.into_iter().find(|it| it.0 == path) {
-            Some((_, actor)) => actor.kill(),
+            Some((_, actor)) => kill_tree(&actor),
             None => assert!(path.contains('@'), "{path} does not run"),
         }
         until_healed(shop, &format!("the kill of {path}")).await;
