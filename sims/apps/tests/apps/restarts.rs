@@ -13,6 +13,7 @@ use umbel::App;
 use umbel::ractor::ActorCell;
 use umbel::supervision::SupervisorSnapshot;
 use umbel_testkit::agents::MINUTE;
+use umbel_testkit::size;
 
 use self::shop::Shop;
 use crate::machine::{Machine, on_machines, on_machines_for, stop};
@@ -115,7 +116,9 @@ async fn disturb_each_child(shop: &Shop) -> BTreeSet<String> {
 
         // A worker of entities ends by itself if its shards move away.
         match actors(app).await.into_iter().find(|it| it.0 == path) {
-            Some((_, actor)) => kill_tree(&actor),
+            // Only the full size compares two runs.
+            Some((_, actor)) if size(false, true) => kill_tree(&actor),
+            Some((_, actor)) => actor.kill(),
             None => assert!(path.contains('@'), "{path} does not run"),
         }
         until_healed(shop, &format!("the kill of {path}")).await;
