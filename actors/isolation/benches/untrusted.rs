@@ -21,8 +21,8 @@ mod linux {
     use futures_util::future::try_join_all;
     use futures_util::{StreamExt, stream};
     use tokio::time::{Instant, sleep};
+    use umbel::code::{Code, CodeOptions, Ended, Limits, Run, ServeOptions};
     use umbel_actors::System;
-    use umbel_isolation::code::{Code, CodeOptions, Ended, Limits, Run, ServeOptions};
     use umbel_isolation::sandboxes::{
         Create, Keep, Level, PoolOptions, SandboxError, Sandboxes, SandboxesOptions, Template,
     };

@@ -1,17 +1,24 @@
-//! Isolation of untrusted code and programs, on Linux.
+//! Isolation of untrusted programs, on Linux.
 //!
-//! `code` runs JavaScript, TypeScript and Python, and `sandboxes` runs any program. Each needs the feature of its
-//! name. Both isolate their processes by the private module `confine`.
+//! `sandboxes` runs any program, and needs the feature of its name. It isolates its processes by
+//! the private module `confine`, and so does the crate `umbel-code`.
 //!
 //! On other systems than Linux this crate is empty.
 
 #![cfg(target_os = "linux")]
 
-#[cfg(feature = "code")]
-pub mod code;
-#[cfg(any(feature = "code", feature = "sandboxes"))]
-// Each of the two features uses only a part of this module.
-#[cfg_attr(not(all(feature = "code", feature = "sandboxes")), allow(dead_code, unused_imports))]
+// `umbel-code` uses only a part of this module.
+#[cfg_attr(not(feature = "sandboxes"), allow(dead_code, unused_imports))]
 mod confine;
 #[cfg(feature = "sandboxes")]
 pub mod sandboxes;
+
+pub use confine::{HostOptions, Isolation, IsolationLayers, StartError as IsolationError};
+
+/// Items for the other crates of Umbel. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::confine::{
+        Host, Inside, Process, Quota, Role, Spec, Started, Status, Task, frame, is_private,
+    };
+}

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
 use umbel_actors::System;
-use umbel_isolation::code::{Code, CodeOptions};
+use umbel_code::{Code, CodeOptions};
 
 use crate::modules::part::Part;
 use crate::modules::{Failure, Registration};

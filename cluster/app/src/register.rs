@@ -197,7 +197,7 @@ pub trait Register {
 
     /// Runs untrusted code as a service of this name, with the methods `RunCode` and `ValidateCode`.
     #[cfg(all(feature = "code", target_os = "linux"))]
-    fn code(&mut self, name: &str, options: umbel_isolation::code::CodeOptions) -> &mut Self {
+    fn code(&mut self, name: &str, options: umbel_code::CodeOptions) -> &mut Self {
         self.try_part(|module| crate::code::register(module, name, options))
     }
 }
@@ -345,7 +345,7 @@ impl AppBuilder {
 
     /// Runs untrusted code as a service of this name, with the methods `RunCode` and `ValidateCode`.
     #[cfg(all(feature = "code", target_os = "linux"))]
-    pub fn code(self, name: &str, options: umbel_isolation::code::CodeOptions) -> Self {
+    pub fn code(self, name: &str, options: umbel_code::CodeOptions) -> Self {
         let name = name.to_owned();
         self.with(options, move |module, options| module.code(&name, options))
     }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 /// Returns whether an address is one that the internet does not route.
-pub(crate) fn is_private(address: IpAddr) -> bool {
+pub fn is_private(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(it) => {
             // VPNs and the networks of pods use the shared range of RFC 6598.

@@ -18,12 +18,12 @@ fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
 }
 
 /// Writes a frame, and blocks until it is written.
-pub(crate) fn write(mut to: impl Write, value: &impl Serialize) -> io::Result<()> {
+pub fn write(mut to: impl Write, value: &impl Serialize) -> io::Result<()> {
     to.write_all(&encode(value)?)
 }
 
 /// Reads a frame of the application, and blocks until it is complete.
-pub(crate) fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
+pub fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
     let (mut length, mut bytes) = ([0; 4], Vec::new());
     from.read_exact(&mut length)?;
     from.take(u32::from_le_bytes(length).into()).read_to_end(&mut bytes)?;
@@ -31,10 +31,7 @@ pub(crate) fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
 }
 
 /// Sends a frame. Not cancel safe.
-pub(crate) async fn send(
-    to: &mut (impl AsyncWrite + Unpin),
-    value: &impl Serialize,
-) -> io::Result<()> {
+pub async fn send(to: &mut (impl AsyncWrite + Unpin), value: &impl Serialize) -> io::Result<()> {
     to.write_all(&encode(value)?).await
 }
 
@@ -42,7 +39,7 @@ pub(crate) async fn send(
 ///
 /// # Errors
 /// Returns [`io::ErrorKind::FileTooLarge`] for a frame of more than `bytes_max`, without reading it.
-pub(crate) async fn receive<T: DeserializeOwned>(
+pub async fn receive<T: DeserializeOwned>(
     from: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,
 ) -> io::Result<T> {

@@ -71,7 +71,7 @@ impl HostOptions {
 ///
 /// Dropping the last clone and the last process blocks until their resources are removed.
 #[derive(Clone, Debug)]
-pub(crate) struct Host {
+pub struct Host {
     pub(crate) task: Task,
     layers: IsolationLayers,
     cgroup: Option<Cgroup>,
@@ -83,7 +83,7 @@ impl Host {
     ///
     /// # Errors
     /// Returns [`StartError::NoIsolation`] if the host lacks Landlock or seccomp.
-    pub(crate) async fn open(task: Task, options: HostOptions) -> Result<Self, StartError> {
+    pub async fn open(task: Task, options: HostOptions) -> Result<Self, StartError> {
         // A worker that has reached this point would start workers without end.
         if env::var_os(keeper::VARIABLE).is_some() {
             return Err(StartError::WorkerMissing(task.module));
@@ -186,7 +186,7 @@ impl Host {
     ///
     /// # Errors
     /// Returns an error if one of the host's layers fails. The process never starts with fewer.
-    pub(crate) async fn start(&self, spec: Spec) -> Result<Started, StartError> {
+    pub async fn start(&self, spec: Spec) -> Result<Started, StartError> {
         if !self.layers.namespaces && (spec.role == Role::Runtime || spec.root != Path::new("/")) {
             return Err(StartError::Invalid("another root directory needs namespaces".into()));
         }
@@ -213,7 +213,7 @@ impl Host {
 
     /// Returns the layers around each process.
     #[must_use]
-    pub(crate) fn layers(&self) -> &IsolationLayers {
+    pub fn layers(&self) -> &IsolationLayers {
         &self.layers
     }
 
@@ -234,7 +234,7 @@ impl Host {
     }
 
     /// Waits until all clones and processes are dropped, and their resources are removed.
-    pub(crate) fn removed(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub fn removed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut present = self.resources.present.subscribe();
         async move { _ = present.changed().await }
     }

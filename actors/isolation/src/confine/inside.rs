@@ -24,7 +24,7 @@ const ENGINE_RESERVE_BYTES: u64 = 32 << 20;
 
 /// The view of a [`Task`](crate::confine::Task) on its isolated process.
 #[derive(Debug)]
-pub(crate) struct Inside {
+pub struct Inside {
     role: Role,
     channel: Option<File>,
     user: User,
@@ -137,25 +137,25 @@ impl Inside {
     ///
     /// # Errors
     /// Returns an error in a container or virtual machine, which has only the standard streams.
-    pub(crate) fn channel(&self) -> io::Result<&File> {
+    pub fn channel(&self) -> io::Result<&File> {
         self.channel.as_ref().ok_or_else(|| io::Error::other("a guest has no channel"))
     }
 
     /// Lets programs inherit the channel.
-    pub(crate) fn share_channel(&self) -> io::Result<()> {
+    pub fn share_channel(&self) -> io::Result<()> {
         Ok(rustix::io::fcntl_setfd(self.channel()?, rustix::io::FdFlags::empty())?)
     }
 
     /// Returns the most memory that this process has used.
     #[must_use]
-    pub(crate) fn peak_memory_bytes(&self) -> u64 {
+    pub fn peak_memory_bytes(&self) -> u64 {
         sys::peak_memory_bytes()
     }
 
     /// Returns a command for an untrusted program. It starts in the only writable directory.
     ///
     /// Without namespaces, the program cannot start processes or open sockets.
-    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+    pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = self.trusted_command(program);
         // pip and npm install programs there.
         command.env("PATH", format!("{}/.local/bin:{PATH}", self.home.display()));

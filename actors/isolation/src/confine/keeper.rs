@@ -27,13 +27,13 @@ const MEASURE_EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 250_000_000 };
 
 /// The work of an isolated process.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Task {
+pub struct Task {
     /// A name that is unique in the program. Environment variables carry it to the process.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The path of the module whose function `enter` runs this task, for errors.
-    pub(crate) module: &'static str,
+    pub module: &'static str,
     /// The function that runs once the process is isolated. It must not start threads.
-    pub(crate) run: fn(Inside) -> io::Result<()>,
+    pub run: fn(Inside) -> io::Result<()>,
 }
 
 impl Task {
@@ -45,7 +45,7 @@ impl Task {
     /// Runs the task and exits, if this process was started for it. Otherwise returns at once.
     ///
     /// Call it before the program starts a thread: first in `main`, or before `main`.
-    pub(crate) fn enter(self) {
+    pub fn enter(self) {
         let is_named = |variable| std::env::var_os(variable).is_some_and(|name| name == self.name);
         // The user who starts a privileged binary must not be able to give it orders.
         if sys::is_privileged_binary() {

@@ -29,22 +29,22 @@ const REPORT_BYTES_MAX: usize = 1 << 16;
 
 /// A process that has just started, and the application's ends of its descriptors.
 #[derive(Debug)]
-pub(crate) struct Started {
+pub struct Started {
     /// The process.
-    pub(crate) process: Process,
+    pub process: Process,
     /// The other end of [`Inside::channel`](crate::confine::Inside::channel).
-    pub(crate) channel: UnixStream,
+    pub channel: UnixStream,
     /// Its standard input.
-    pub(crate) stdin: pipe::Sender,
+    pub stdin: pipe::Sender,
     /// Its standard output.
-    pub(crate) stdout: pipe::Receiver,
+    pub stdout: pipe::Receiver,
     /// Its standard error.
-    pub(crate) stderr: pipe::Receiver,
+    pub stderr: pipe::Receiver,
 }
 
 /// The way in which a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Status {
+pub enum Status {
     /// It exited with this code.
     Code(i32),
     /// This signal ended it.
@@ -68,7 +68,7 @@ impl fmt::Display for Status {
 
 /// An isolated process. Dropping it kills it and its descendants, and removes their resources.
 #[derive(Debug)]
-pub(crate) struct Process {
+pub struct Process {
     // Declared first, so that the socket closes before the host can wait for the keeper.
     control: Mutex<Option<OwnedWriteHalf>>,
     status: watch::Receiver<Option<Status>>,
@@ -162,12 +162,12 @@ impl Process {
 
     /// Returns whether the process is known to have ended.
     #[must_use]
-    pub(crate) fn has_ended(&self) -> bool {
+    pub fn has_ended(&self) -> bool {
         self.status.borrow().is_some() || self.status.has_changed().is_err()
     }
 
     /// Waits until the process and its descendants have ended.
-    pub(crate) fn ended(&self) -> impl Future<Output = Status> + Send + use<> {
+    pub fn ended(&self) -> impl Future<Output = Status> + Send + use<> {
         let mut status = self.status.clone();
         async move {
             let status = status.wait_for(Option::is_some).await.ok().and_then(|status| *status);
@@ -177,7 +177,7 @@ impl Process {
     }
 
     /// Kills the process and its descendants, and waits until their resources are removed.
-    pub(crate) async fn kill(&self) {
+    pub async fn kill(&self) {
         drop(self.control.lock().take());
         let _ = self.status.clone().wait_for(|_| false).await;
     }
@@ -213,13 +213,13 @@ impl Process {
     }
 
     /// Gives the host's other processes precedence on busy processors. Needs a cgroup.
-    pub(crate) fn demote(&self) {
+    pub fn demote(&self) {
         // This fails only if the process has ended.
         let _ = self.cgroup().map(|group| group.set_weight(2));
     }
 
     /// Gives this process precedence over the host's others on busy processors. Needs a cgroup.
-    pub(crate) fn promote(&self) {
+    pub fn promote(&self) {
         let _ = self.cgroup().map(|group| group.set_weight(10_000));
     }
 

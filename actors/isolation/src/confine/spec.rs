@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 /// The description of an isolated process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Spec {
+pub struct Spec {
     /// The kind of work that the process does.
-    pub(crate) role: Role,
+    pub role: Role,
     /// Its limits.
-    pub(crate) quota: Quota,
+    pub quota: Quota,
     /// Its host name. Needs namespaces.
     pub(crate) hostname: String,
     /// The directory from which it gets `/usr`, `/bin` and `/lib`. Needs namespaces, unless it is `/`.
@@ -19,7 +19,7 @@ pub(crate) struct Spec {
     /// files of `/etc` that name hosts and users.
     pub(crate) has_whole_root: bool,
     /// More paths that it can read, each with its path inside. Without namespaces they keep their paths.
-    pub(crate) readable: Vec<(PathBuf, PathBuf)>,
+    pub readable: Vec<(PathBuf, PathBuf)>,
     /// More lines of its `/etc/hosts`. Needs namespaces.
     pub(crate) hosts: String,
     /// Whether it can be [frozen](crate::confine::Process::freeze), which makes its start slower.
@@ -35,7 +35,7 @@ pub(crate) struct Spec {
 impl Spec {
     /// Creates a description with the default limits.
     #[must_use]
-    pub(crate) fn new(role: Role) -> Self {
+    pub fn new(role: Role) -> Self {
         Self {
             role,
             quota: Quota::default(),
@@ -53,7 +53,7 @@ impl Spec {
 
 /// The kind of work that a process does, which determines its permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Role {
+pub enum Role {
     /// An interpreter in the application's binary. It can compute, and use its open descriptors.
     Engine,
     /// A task that starts untrusted programs by [`Inside::command`](crate::confine::Inside::command).
@@ -81,9 +81,9 @@ pub(crate) enum Medium {
 
 /// The limits of a process and its descendants.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Quota {
+pub struct Quota {
     /// Memory, files in `/tmp` included. Without a cgroup, the address space of each process.
-    pub(crate) memory_bytes: u64,
+    pub memory_bytes: u64,
     /// The size of all files.
     pub(crate) disk_bytes: u64,
     /// The number of processes and threads.

@@ -8,8 +8,8 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
+use umbel::code::{Code, CodeOptions, Isolation, Run};
 use umbel_actors::System;
-use umbel_isolation::code::{Code, CodeOptions, Isolation, Run};
 use umbel_isolation::sandboxes::Level;
 
 use crate::support::{AS_USER, LONG, Place, everywhere, open_directory, passes, python, shell};

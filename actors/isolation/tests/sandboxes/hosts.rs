@@ -5,8 +5,8 @@ use std::path::Path;
 use std::{env, fs, thread};
 
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
+use umbel::code::{Code, CodeOptions, Run};
 use umbel_actors::System;
-use umbel_isolation::code::{Code, CodeOptions, Run};
 use umbel_isolation::sandboxes::{
     Command, Exit, Isolation, Keep, Level, Sandboxes, SandboxesOptions,
 };

@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tokio::io::{AsyncBufReadExt, BufReader};
+use umbel::code::{Code, CodeOptions, Ended, Run, Streams};
 use umbel_actors::System;
-use umbel_isolation::code::{Code, CodeOptions, Ended, Run, Streams};
 use umbel_isolation::sandboxes::{Keep, Level, State};
 use umbel_testkit::{size, skip};
 

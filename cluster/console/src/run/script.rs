@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::sync::mpsc;
 use umbel_actors::{Signal, System};
-use umbel_isolation::code::{
+use umbel_code::{
     CODE_BYTES_MAX, Code, CodeOptions, Done, Ended, Files, Limits, Output, Run, RunError,
     ServeError, ServeOptions, Streams,
 };

@@ -12,15 +12,12 @@ async fn the_service_for_untrusted_code_is_a_tool() {
     }
     impl umbel_services::Method for RunCode {
         const NAME: &'static str = "run_code";
-        type Answer = umbel_isolation::code::Done;
+        type Answer = umbel_code::Done;
     }
     let place = Place::new().await;
-    let code = umbel_isolation::code::Code::start(
-        &place.system,
-        umbel_isolation::code::CodeOptions::from_env().unwrap(),
-    )
-    .await
-    .unwrap();
+    let code = umbel_code::Code::start(&place.system, umbel_code::CodeOptions::from_env().unwrap())
+        .await
+        .unwrap();
     place.services.start(code.service("code")).await.unwrap();
     let (_, ada) = start(place.builder(obedient()), desk().tool::<RunCode>("code")).await;
     has(

@@ -25,9 +25,7 @@ const BELOW: &[(&str, &[&str])] = &[
     ("umbel_connectors::mcp", &[]),
     ("umbel_connectors::providers", &[]),
     ("umbel_connectors::qdrant", &[]),
-    ("umbel_isolation::code", &["umbel_isolation::confine"]),
     ("umbel_isolation::confine", &[]),
-    ("umbel_isolation::sandboxes", &["umbel_isolation::confine"]),
     ("umbel_ownership::grants", &[]),
 ];
 
